@@ -1,4 +1,4 @@
-//! Flags. [`crate::config`] checks them.
+//! Sentry's command-line flags. [`crate::config`] validates them.
 
 use std::path::PathBuf;
 

@@ -1,4 +1,5 @@
-//! Reconciles the trust bundle: the stored one, its public copy, and the one that this replica signs with.
+//! Keeps three versions of the trust bundle in agreement: the stored one in the Secret or in files, its public copy in
+//! the ConfigMap, and the one that this replica signs with.
 //!
 //! [`crate::core::bundle::reconcile`] makes all decisions; this module reads, writes and waits. The store is read every few
 //! seconds, so a change needs no restart and closes no connection. Errors never remove the bundle in use.
@@ -31,17 +32,19 @@ use crate::new_ca::generate_ca;
 use crate::rotation::{Checked, Rotation};
 use crate::store::{Read, Store, StoreError};
 
-/// A running replica restores a lost bundle at its next check. A starting one waits for two checks.
+/// How long a starting replica that finds an empty store waits for a running one to restore the bundle. A running
+/// replica does that at its next poll, and this time covers two polls.
 const RESTORE_GRACE: Duration = Duration::from_secs(25);
 /// How often a starting replica checks whether the bundle was restored.
 const RESTORE_POLL: Duration = Duration::from_secs(1);
-/// Conflicts in a row before giving up. Each one means that another replica made progress.
+/// Max number of write conflicts in one reconciliation. Each conflict means that another replica made progress.
 const MAX_CONFLICTS: u32 = 20;
-/// Attempts of a starting replica to read the store.
+/// Max number of attempts to load the bundle at startup, while requests to the API server fail.
 const START_ATTEMPTS: u32 = 6;
-/// Pauses between them, 31 s in total.
+/// Backoff between the attempts at startup, 31 s in total.
 const START_BACKOFF: Backoff = Backoff { first: Duration::from_secs(1), longest: Duration::from_secs(16) };
-/// How long a starting replica without a valid bundle waits for an external authority. Its liveness probe begins later.
+/// How long a starting replica without a valid bundle waits for an issuer from the external authority. The chart's
+/// probes allow a longer startup than this.
 const EXTERNAL_TIMEOUT: Duration = Duration::from_mins(2);
 
 #[derive(Debug, thiserror::Error)]
@@ -69,14 +72,15 @@ pub enum ReconcileError {
 pub struct ReconcilerOptions {
     /// Sentry's own SPIFFE ID, which is the subject of a new issuer.
     pub sentry: SpiffeId,
-    /// Determines NotBefore of a new CA.
+    /// Provides the allowed clock skew, by which NotBefore of a new CA is backdated.
     pub lifetimes: Lifetimes,
-    /// `None` if no tokens are issued.
+    /// The algorithm that signs JWTs; `None` if sentry issues none.
     pub jwt_algorithm: Option<Algorithm>,
     pub jwt_key_id: Option<String>,
-    /// Clock for a new CA.
+    /// The API server's clock, from which the validity of a new CA is computed.
     pub clock: ApiClock,
-    /// Provides the first issuer instead of a new CA, and replaces an expired one.
+    /// The client of the external authority, if one is configured. Sentry then creates no CA of its own: the authority
+    /// provides the first issuer, and replaces an expired one.
     pub external: Option<Arc<ExternalIssuer>>,
 }
 
@@ -96,14 +100,15 @@ impl BundleReconciler {
         Self { store, options, metrics, events, rotation: None, last_rotation: StoredRotation::default() }
     }
 
-    /// Also carries out root rotations.
+    /// Makes the reconciler also carry out root rotations, after each read of the store.
     #[must_use]
     pub fn rotating(self, rotation: Rotation) -> Self {
         Self { rotation: Some(rotation), ..self }
     }
 
-    /// Returns the stored bundle, or creates and stores one. Retries while the store is unavailable; all other errors
-    /// are final.
+    /// Loads the stored bundle at startup, or creates and stores one. Failed requests to the API server are retried a
+    /// few times. With an external authority, it also waits for an expired issuer to be renewed. All other errors are
+    /// final.
     pub async fn load_or_create(&self) -> Result<Bundle, ReconcileError> {
         if self.options.external.is_none() {
             return self.first_bundle().await;
@@ -136,12 +141,12 @@ impl BundleReconciler {
         Ok(reconciled.bundle)
     }
 
-    /// Reads the store regularly until `stop`.
+    /// Polls the store until `stop`, hands each changed bundle to `issuer`, and advances root rotations.
     pub async fn run(mut self, issuer: Arc<Issuer>, stop: CancellationToken) -> Result<(), BoxError> {
         let mut reported: Option<&'static str> = None;
         let mut interval = self.store.poll_interval();
         loop {
-            // Different for each replica.
+            // Jitter, so that the replicas do not poll in step.
             let pause = interval.mul_f64(1.0 + 0.2 * rand::random::<f64>());
             tokio::select! {
                 biased;
@@ -151,7 +156,7 @@ impl BundleReconciler {
             let in_use = issuer.bundle();
             let reconciled = tokio::select! {
                 biased;
-                // Each write is a single request, so it can be interrupted.
+                // Cancelling is safe, because each write is a single request.
                 () = stop.cancelled() => return Ok(()),
                 reconciled = self.reconcile(Some(&in_use)) => reconciled,
             };
@@ -164,7 +169,8 @@ impl BundleReconciler {
                     }
                     interval = match read {
                         Some(read) => self.rotate(read, &issuer).await,
-                        // A replica of another release may undo the repair before each poll, and so stop a rotation.
+                        // The ConfigMap was just repaired, so read again at once. A replica of another release may undo
+                        // the repair before each regular poll, which would keep a rotation from ever advancing.
                         None if !interval.is_zero() => Duration::ZERO,
                         None => self.store.poll_interval(),
                     };
@@ -214,7 +220,8 @@ impl BundleReconciler {
         }
     }
 
-    /// Reports a problem once, until its kind changes.
+    /// Reports a problem in the metrics, the log and an Event, unless it is of the same kind as the one last
+    /// `reported`.
     fn report_problem(&self, reported: &mut Option<&'static str>, error: &ReconcileError) {
         let reason = match error {
             ReconcileError::Problem(problem) => problem.reason(),
@@ -240,13 +247,14 @@ impl BundleReconciler {
         self.events.report(Severity::Warning, "TrustBundleUnusable", message);
     }
 
-    /// Decides and acts until the store, the public copy and the returned bundle agree. `in_use`: the bundle of a
-    /// running replica.
+    /// Reads and writes the store until it holds a valid bundle, repairs the ConfigMap, and returns that bundle.
+    /// `in_use` is the bundle that this replica signs with, or `None` at startup.
     async fn reconcile(&self, in_use: Option<&Bundle>) -> Result<Reconciled, ReconcileError> {
         let (mut wait, mut conflicts) = (None::<Wait>, 0);
         while conflicts < MAX_CONFLICTS {
             let read = self.store.read().await?;
-            // If the Secret changed, a replica may have the new content, and the wait starts again.
+            // Restart the wait if the Secret has changed meanwhile, because a replica may have loaded what it
+            // contained.
             wait = wait.filter(|wait| wait.secret_version.as_deref() == read.revision.of_secret());
             let replica = match in_use {
                 Some(bundle) => ReplicaState::Running(bundle),
@@ -296,7 +304,8 @@ impl BundleReconciler {
         Err(ReconcileError::Contended)
     }
 
-    /// A bundle that this replica does not use yet must also pass [`sign_and_verify`].
+    /// Decides the next action. Before this replica adopts a new CA, that must also pass [`sign_and_verify`], which
+    /// signs and verifies a test certificate.
     fn next_action(&self, snapshot: &Snapshot, replica: ReplicaState<'_>) -> Result<Action, ReconcileError> {
         let rules = JwtRules { algorithm: self.options.jwt_algorithm, key_id: self.options.jwt_key_id.as_deref() };
         let now = unix_now();
@@ -309,7 +318,8 @@ impl BundleReconciler {
         Ok(action)
     }
 
-    /// If the API server refuses the write, the next check tries again, because the bundle itself is valid.
+    /// Updates the ConfigMap to match the Secret. If the API server refuses the write, that is only logged: the bundle
+    /// itself is valid, and the next poll tries again.
     async fn repair_copy(&self, read: Read) -> Result<(), StoreError> {
         match self.store.write_copy(&wanted_copy(&read.snapshot), read.revision).await {
             Ok(()) => tracing::info!("public copy of the trust bundle updated"),
@@ -339,7 +349,8 @@ impl BundleReconciler {
                 next.rotation = StoredRotation { command: next.rotation.command.take(), ..self.last_rotation.clone() };
                 in_use.map(|bundle| bundle.x509.stored().clone())
             }
-            // The JWT key comes first. The issuer's write then fulfils the reset.
+            // Only the JWT key is stored now; the external authority provides the issuer later. So keep the reset
+            // annotation, which the write of that issuer removes.
             X509Source::New if self.options.external.is_some() => {
                 next.reset = snapshot.reset;
                 None
@@ -399,6 +410,7 @@ struct Wait {
 
 struct Reconciled {
     bundle: Bundle,
-    /// The last read, unless the public copy was written after it.
+    /// The read of the store that the bundle came from. `None` if the ConfigMap needed a repair, which makes that read
+    /// outdated.
     read: Option<Read>,
 }

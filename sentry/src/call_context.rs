@@ -1,4 +1,4 @@
-//! What the server adds to each request for the service.
+//! The values that the gRPC server attaches to each request as extensions, for the handler of `SignCertificate`.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// Time limit of a call, including retries. daprd calls five times and waits 3 s each time. Its next call follows the
-/// answer at once, so an early `Unavailable` shortens the outage of the API server that a sidecar survives.
+/// Deadline of a call, including sentry's internal retries. It is just below daprd's timeout of 3 s. daprd makes only
+/// five attempts, and retries almost at once after an error. So answering `Unavailable` any earlier would shorten the
+/// outage of the API server that a sidecar can survive.
 pub const CALL_TIMEOUT: Duration = Duration::from_millis(2900);
 
 #[derive(Debug, Clone, Copy)]
@@ -19,13 +20,14 @@ pub struct CallContext {
 }
 
 impl CallContext {
-    /// For a call that begins now.
+    /// Creates the context of a call that begins now, with its deadline [`CALL_TIMEOUT`] from now.
     pub fn new(address: IpAddr) -> Self {
         Self { address, deadline: Instant::now() + CALL_TIMEOUT }
     }
 }
 
-/// Whether the service got the request, which it sets itself. Requests that tonic cannot decode never reach it.
+/// A flag that the handler sets when it receives the request. The server uses it to count the requests that tonic could
+/// not decode, which never reach the handler.
 #[derive(Debug, Clone, Default)]
 pub struct Delivered(Arc<AtomicBool>);
 

@@ -1,8 +1,8 @@
 //! The wall clock, and its comparison with the API server's clock.
 //!
-//! A clock may leap, for example when a machine resumes. A certificate or decision with the wrong time has lasting
-//! effects, so both wait until the two clocks agree. The steps of a root rotation use the API server's clock, because
-//! those of two replicas may differ by twice the allowed skew.
+//! A clock may jump, for example when a machine resumes. A certificate or a rotation step with the wrong time has
+//! lasting effects, so sentry pauses both while the two clocks differ by more than the allowed skew. The steps of a
+//! root rotation use the API server's clock, because the clocks of two replicas may differ by twice that skew.
 
 use std::sync::Arc;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
@@ -12,12 +12,12 @@ use parking_lot::Mutex;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc2822;
 
-/// Unix seconds. Returns 0 before 1970, which every validity check refuses.
+/// The current time in Unix seconds. Returns 0 if the clock is before 1970, which every validity check refuses.
 pub fn unix_now() -> i64 {
     SystemTime::now().duration_since(UNIX_EPOCH).ok().and_then(|since| i64::try_from(since.as_secs()).ok()).unwrap_or(0)
 }
 
-/// The API server's clock, from its last response. Clones share it.
+/// An estimate of the API server's clock, from the `Date` header of its last response. Clones share the same state.
 #[derive(Debug, Clone, Default)]
 pub struct ApiClock(Arc<Mutex<Option<ServerTime>>>);
 
@@ -29,7 +29,7 @@ struct ServerTime {
 }
 
 impl ApiClock {
-    /// Reads the time from the headers of a response.
+    /// Updates the estimate from the `Date` header of a response of the API server.
     pub fn observe(&self, headers: &HeaderMap) {
         let date = headers.get(header::DATE).and_then(|date| date.to_str().ok());
         if let Some(date) = date.and_then(|date| OffsetDateTime::parse(date, &Rfc2822).ok()) {
@@ -42,7 +42,8 @@ impl ApiClock {
         unix_now() - self.ahead()
     }
 
-    /// Seconds by which this machine's clock is ahead; 0 before the first response.
+    /// Seconds by which this machine's clock is ahead of the API server's, negative if it is behind; 0 before the first
+    /// response.
     pub fn ahead(&self) -> i64 {
         let last = *self.0.lock();
         last.map_or(0, |last| {

@@ -1,7 +1,8 @@
-//! Pods and Configurations of the cluster: a cache, and requests to the API server for what it lacks.
+//! Looks up pods and Configurations, first in a watch cache and then in the API server.
 //!
 //! Only pods with the injector's label are watched, so neither traffic nor memory grows with other pods. If the cache
-//! lacks a pod or is outdated, the API server is asked. Without the permission to list, it is asked every time.
+//! lacks an object or is stale, the API server is asked. If sentry has no permission to list, every lookup goes to the
+//! API server.
 
 mod anchor_watch;
 mod anchors;
@@ -45,7 +46,9 @@ pub struct LookupError {
 #[derive(Clone)]
 pub struct ClusterCache {
     client: Client,
+    /// The injected pods, each with the trust anchors of its sidecar.
     pods: Arc<Cache<(CachedPod, Arc<HeldRoots>)>>,
+    /// The trust domain of each Configuration.
     configurations: Arc<Cache<Box<str>>>,
 }
 
@@ -85,23 +88,26 @@ impl ClusterCache {
         self.configurations.ready().await;
     }
 
-    /// Time since the API server last confirmed the cached pods and Configurations.
+    /// For each of the two caches, its name and the time since the API server last confirmed that it is current. The
+    /// time is `None` before the first list.
     pub fn ages(&self) -> [(&'static str, Option<Duration>); 2] {
         [("pods", self.pods.age()), ("configurations", self.configurations.age())]
     }
 
-    /// `None` if the cache lacks the pod or is outdated.
+    /// Looks up a pod in the cache alone. `None` if the cache lacks the pod or is stale.
     pub fn cached_pod(&self, namespace: &str, name: &str) -> Option<Pod> {
         self.pods.get(namespace, name).map(|(pod, _)| pod.into_pod(namespace, name))
     }
 
-    /// The next time after `now` at which an injected sidecar ceases to trust all of these keys.
+    /// The earliest time, from `now` on, at which an injected sidecar stops trusting the roots with these key digests,
+    /// because its own copies of them expire. In Unix seconds; `None` if there is no such sidecar.
     pub fn next_end_of_trust(&self, keys: &[CertificateId], now: i64) -> Option<i64> {
         self.pods
             .all(|pods| pods.filter_map(|(_, (_, roots))| roots.trust_until(keys)).filter(|end| *end >= now).min())?
     }
 
-    /// Asks the API server for a Configuration that enables the signing of workflow histories.
+    /// Asks the API server for a Configuration that enables the signing of workflow histories, and returns its
+    /// `namespace/name`.
     pub async fn find_history_signing(&self) -> Result<Option<String>, ListError> {
         let name = |object: &Object<'_>| {
             let signs = read(object).is_some_and(|found: ConfigurationObject| found.signs_histories());
@@ -115,7 +121,7 @@ impl ClusterCache {
         AnchorWatch::start(self.client.clone()).await
     }
 
-    /// The pod from the API server.
+    /// Gets a pod from the API server, bypassing the cache. `None` if it does not exist.
     pub async fn live_pod(&self, namespace: &str, name: &str) -> Result<Option<Pod>, LookupError> {
         let path = format!("/api/v1/namespaces/{namespace}/pods");
         let object: Option<PodObject> = self.get(&path, ObjectRef { kind: "pod", namespace, name }).await?;
@@ -170,7 +176,7 @@ impl Informers {
     /// Keeps the caches up to date until `stop`.
     pub async fn run(self, stop: CancellationToken) -> Result<(), BoxError> {
         let ClusterCache { pods, configurations, .. } = &self.cluster;
-        // Most pods have the anchors of the one before.
+        // Most pods have the same anchors, so remember the last PEM and share its parsed form.
         let last = Mutex::<(String, Arc<HeldRoots>)>::default();
         let keep_pod = |object: &Object<'_>| {
             let pod = read::<PodObject>(object).map(CachedPod::from).filter(CachedPod::is_small)?;

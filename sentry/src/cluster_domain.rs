@@ -1,8 +1,9 @@
 //! Finds the cluster's DNS domain, for the DNS names in the scheduler's certificate.
 //!
 //! Upstream looks up the canonical name of `kubernetes.default.svc`, which the resolver finds with its search list.
-//! This module reads the same list and confirms the result with a DNS query. If that fails, the trust domain is used,
-//! and the search continues for schedulers that start later.
+//! This module reads that list from `/etc/resolv.conf`, and confirms the result with a DNS query. If that fails, sentry
+//! uses the trust domain in its place and keeps trying in the background, so that schedulers that start later get the
+//! right names.
 
 use std::io;
 use std::path::Path;
@@ -17,13 +18,14 @@ use tokio::time::{sleep, timeout};
 
 use crate::core::issuance::dns_names::ClusterNames;
 
-/// Same limit as upstream.
+/// Timeout of the DNS query, the same as upstream's.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Pause between two attempts.
 const RETRY_EVERY: Duration = Duration::from_secs(10);
 
-/// Calls `find` until it returns the cluster domain, then waits for `stop`.
+/// Calls `find` periodically until it returns the cluster domain, stores that in `cluster_names`, and then waits for
+/// `stop`.
 pub async fn search<F: Future<Output = Option<String>>>(
     cluster_names: Arc<ArcSwap<ClusterNames>>,
     find: impl Fn() -> F,
@@ -44,7 +46,8 @@ pub async fn search<F: Future<Output = Option<String>>>(
     Ok(())
 }
 
-/// Returns `None` outside a cluster, or if DNS does not answer.
+/// Makes one attempt to find the cluster domain. Returns `None` outside a cluster, or if DNS does not confirm it in
+/// time.
 pub async fn find() -> Option<String> {
     let look_up = async |host: String| lookup_host(host).await.map(drop);
     find_in(Path::new("/etc/resolv.conf"), look_up).await

@@ -1,4 +1,4 @@
-//! The configuration that results from flags and the variable `NAMESPACE`.
+//! Validates sentry's flags and the environment variable `NAMESPACE`, and turns them into a [`Config`].
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -50,10 +50,10 @@ pub enum Mode {
     Kubernetes,
 }
 
-/// Times in seconds.
+/// Timing of root rotations, in seconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RotationConfig {
-    /// How long before the end of a CA it is replaced; 0 for never.
+    /// How long before its expiry a CA that sentry created is rotated automatically; 0 for never.
     pub before: i64,
     /// Time for a new root to reach all replicas and services.
     pub settle: i64,
@@ -64,7 +64,7 @@ pub struct JwtConfig {
     pub algorithm: Algorithm,
     /// Claim `iss`; tokens lack it if this is `None`.
     pub issuer: Option<String>,
-    /// `None`: use the thumbprint of the key.
+    /// The `kid` of the tokens; `None` uses the thumbprint of the key.
     pub key_id: Option<String>,
     /// Lifetime of a token in seconds.
     pub ttl: i64,
@@ -80,13 +80,13 @@ pub struct TlsFiles {
 pub struct OidcConfig {
     pub address: String,
     pub port: u16,
-    /// `None` serves plain HTTP.
+    /// Certificate and key of the server; `None` serves plain HTTP.
     pub tls: Option<TlsFiles>,
-    /// URL of the JWKS, if it is fixed.
+    /// URL of the JWKS in the discovery document; `None` derives it from the issuer URL or the request.
     pub jwks_uri: Option<String>,
-    /// Without a trailing slash.
+    /// Path prefix of the OIDC endpoints, without a trailing slash.
     pub path_prefix: String,
-    /// Empty allows all hosts.
+    /// Host names that requests may be addressed to. An empty list allows all.
     pub allowed_hosts: Vec<String>,
 }
 
@@ -96,7 +96,7 @@ pub struct Config {
     pub mode: Mode,
     /// Name of the Configuration, or path of its file.
     pub configuration: String,
-    /// Whether `NAMESPACE` is set, which reading the Configuration requires.
+    /// Whether `NAMESPACE` is set. Sentry needs it to read the Configuration from the API server.
     pub namespace_is_set: bool,
     /// Sentry's own SPIFFE ID, with trust domain and namespace of the control plane.
     pub sentry: SpiffeId,
@@ -107,13 +107,13 @@ pub struct Config {
     pub port: u16,
     pub max_connections: usize,
     pub rotation: RotationConfig,
-    /// `None` if no external authority signs the issuer.
+    /// The external authority that signs the issuer, such as OpenBao; `None` if there is none.
     pub external: Option<Arc<ExternalConfig>>,
-    /// Whether a move to another root may cut off running sidecars.
+    /// Whether sentry may switch to another root even if that breaks the connections of running sidecars.
     pub allows_outage: bool,
-    /// `None` if no tokens are issued.
+    /// Settings for JWT-SVIDs; `None` if sentry issues none.
     pub jwt: Option<JwtConfig>,
-    /// `None` if the OIDC server does not run.
+    /// Settings of the OIDC discovery server; `None` if it does not run.
     pub oidc: Option<OidcConfig>,
     pub metrics: MetricsArgs,
     pub health: HealthArgs,
@@ -121,7 +121,8 @@ pub struct Config {
 }
 
 impl Args {
-    /// `namespace`: value of `NAMESPACE`.
+    /// Validates the flags. `namespace` is the value of the environment variable `NAMESPACE`; if it is unset or empty,
+    /// `default` is used.
     pub fn into_config(self, namespace: Option<String>) -> Result<Config, ArgsError> {
         let mode = match self.mode.as_str() {
             "standalone" => Mode::Standalone,
@@ -164,7 +165,8 @@ impl Args {
         })
     }
 
-    /// Ignores names of the JWT files unless they are absolute, as upstream does.
+    /// The file names or Secret keys of the trust bundle. As in upstream, the flags for the JWT key and the JWKS are
+    /// ignored unless they are absolute paths. In Kubernetes, only the last component of each path is used.
     fn names(&self, mode: Mode) -> ItemNames {
         let absolute = |name: &str, default: &str| {
             if Path::new(name).is_absolute() { name.to_owned() } else { default.to_owned() }

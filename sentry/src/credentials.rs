@@ -1,7 +1,8 @@
 //! Signs the certificate and the tokens of an approved caller.
 //!
-//! An Ed25519 or ECDSA signature takes about 30 µs, which does not delay other tasks. RSA takes twenty times longer,
-//! and a request may need 18 signatures, so RSA runs on blocking threads, one call of each address at a time.
+//! An Ed25519 or ECDSA signature takes about 30 µs, so such a certificate is signed directly in the async task. RSA
+//! takes twenty times longer, and a request with JWTs may need 18 signatures. So if the issuer has an RSA key or JWTs
+//! are enabled, signing runs on blocking threads, with at most one call per client address at a time.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -26,7 +27,7 @@ pub struct CredentialSigner {
     permits: FairSemaphore,
 }
 
-/// Shared with the blocking threads.
+/// The state that signing needs, which is shared with the blocking threads.
 struct Signer {
     issuer: Arc<Issuer>,
     jwt: Option<JwtConfig>,
@@ -35,7 +36,7 @@ struct Signer {
 #[derive(Debug)]
 pub struct Credentials {
     pub certificate: Issued,
-    /// `None` if no tokens are issued.
+    /// The caller's JWT-SVIDs; `None` if sentry issues none.
     pub tokens: Option<Tokens>,
 }
 
@@ -49,13 +50,14 @@ pub struct Tokens {
 
 impl CredentialSigner {
     pub fn new(issuer: Arc<Issuer>, jwt: Option<JwtConfig>) -> Self {
-        // Half of the cores, so that the others are free for everything else.
+        // Sign on at most half of the cores, rounded up, so that the others stay free for everything else.
         let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
         let permits = FairSemaphore::new(Bounds { total: cores.div_ceil(2), per_address: 1 });
         Self { signer: Arc::new(Signer { issuer, jwt }), permits }
     }
 
-    /// `audiences`: requested audiences of the tokens.
+    /// Signs the approved certificate and, if JWTs are enabled, the tokens for the requested `audiences`. Fails with
+    /// `Overload` if it gets no permit for a blocking thread before the call's deadline.
     pub async fn sign(
         &self,
         approved: Approved,
@@ -76,6 +78,7 @@ impl CredentialSigner {
 }
 
 impl Signer {
+    /// Whether signing is slow enough to need a blocking thread.
     fn takes_long(&self) -> bool {
         self.jwt.is_some() || self.issuer.bundle().x509.key().public().key_type() == KeyType::Rsa
     }

@@ -53,7 +53,7 @@ fn sign(key: &PrivateKey, message: &[u8]) -> Result<Vec<u8>, CryptoError> {
     .map_err(failed("sign"))
 }
 
-/// Signature for a JWS. `algorithm` must match the key.
+/// Signs the header and claims of a JWT. Fails if `algorithm` does not suit the type of the key.
 pub fn sign_jws(key: &PrivateKey, algorithm: Algorithm, input: &[u8]) -> Result<Vec<u8>, CryptoError> {
     match (&key.pair, algorithm) {
         (Pair::Rsa(pair), Algorithm::Rs(_) | Algorithm::Ps(_)) => {
@@ -82,7 +82,7 @@ fn rsa_encoding(algorithm: Algorithm) -> &'static dyn RsaEncoding {
     }
 }
 
-/// Converts an ECDSA signature from ASN.1 to the form of JWS: two numbers of `width` bytes.
+/// Converts an ECDSA signature from ASN.1 to the form of JWS: `r` and `s` concatenated, each padded to `width` bytes.
 fn fixed_width(asn1: &[u8], width: usize) -> Option<Vec<u8>> {
     let numbers = yasna::parse_der(asn1, |reader| {
         reader.read_sequence(|reader| {
@@ -102,14 +102,14 @@ fn fixed_width(asn1: &[u8], width: usize) -> Option<Vec<u8>> {
     Some(signature)
 }
 
-/// Creates a key of the type and size of `model`.
+/// Generates a key of the same type as `model`. An RSA key's size is rounded up to 2048, 3072, 4096 or 8192 bits.
 pub fn new_key_like(model: &PrivateKey) -> Result<PrivateKey, CryptoError> {
     let Pair::Rsa(pair) = &model.pair else { return new_key(model.public().key_type()) };
     let sizes = [KeySize::Rsa2048, KeySize::Rsa3072, KeySize::Rsa4096];
     new_rsa(sizes.into_iter().find(|size| size.len() >= pair.public_modulus_len()).unwrap_or(KeySize::Rsa8192))
 }
 
-/// An RSA key has 2048 bits.
+/// Generates a key of this type. An RSA key gets 2048 bits.
 pub fn new_key(key_type: KeyType) -> Result<PrivateKey, CryptoError> {
     let curve = match key_type {
         KeyType::Rsa => return new_rsa(KeySize::Rsa2048),

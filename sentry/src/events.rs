@@ -23,7 +23,7 @@ impl Events {
         Self { recorder, secret }
     }
 
-    /// Never blocks.
+    /// Queues an Event about the Secret, which a background task sends. Never blocks.
     pub fn report(&self, severity: Severity, reason: &'static str, note: impl Into<String>) {
         self.recorder.report(Report { about: self.secret.clone(), severity, reason, note: note.into() });
     }

@@ -1,4 +1,5 @@
-//! Gets issuers from an external authority, and stores them. [`crate::core::external`] decides when and how.
+//! Gets issuer certificates from an external authority (OpenBao, Vault or cert-manager), and stores them.
+//! [`crate::core::external`] decides when and how.
 //!
 //! This task only writes the store. [`crate::bundle_reconciler`] then adopts the bundle like any other, so a slow or
 //! broken authority never delays a signature.
@@ -43,12 +44,14 @@ use report::Stored;
 
 /// Time limit for the authority's answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long other replicas leave an attempt to the one that claimed it: for the answer, and to store it.
+/// How long, in seconds, a replica's claim on an attempt keeps the other replicas from asking. It covers the wait for
+/// the answer and the write that stores it.
 const CLAIM_SECS: i64 = 50;
-/// Attempts to store an answer, which another write of the Secret can delay.
+/// Max number of attempts to store an answer, because the write may conflict with other writes of the Secret.
 const WRITES: u32 = 5;
 
-/// `skew`: the allowed clock skew. `cluster`: a client and sentry's namespace. The error names the flag that is wrong.
+/// Creates the client for the configured authority. `skew` is the allowed clock skew. `cluster` is a Kubernetes client
+/// with sentry's namespace, or `None` in standalone mode. The error names the flag that is wrong.
 pub fn authority_of(
     provider: &Provider,
     skew: Duration,
@@ -66,7 +69,8 @@ pub fn authority_of(
 pub struct ExternalOptions {
     pub config: Arc<ExternalConfig>,
     pub authority: Box<dyn Authority>,
-    /// The names that an issuer must be able to sign.
+    /// Sentry's SPIFFE ID and the cluster domain. They determine the DNS names that a new issuer's name constraints
+    /// must permit.
     pub names: Arc<ArcSwap<ClusterNames>>,
     pub clock: ApiClock,
     /// The allowed clock skew.
@@ -78,9 +82,11 @@ pub struct ExternalIssuer {
     store: Store,
     metrics: Metrics,
     events: Events,
-    /// The first attempt of a process does not wait for the pause after a failure, because its settings may be new.
+    /// Whether this process has asked the authority yet. Its first attempt skips the backoff from earlier failures,
+    /// because it may have been started with corrected settings.
     has_asked: AtomicBool,
-    /// The refused move that was last reported.
+    /// Why the switch to a new root was blocked at the last check, if it was. It is kept so that each reason is
+    /// reported only once.
     refused: Mutex<Option<Failure>>,
 }
 
@@ -90,8 +96,10 @@ impl std::fmt::Debug for ExternalIssuer {
     }
 }
 
+/// The result of a successful request to the authority. `Later` means that the issuer is signed, but that peers with
+/// slow clocks would not accept it for another `secs` seconds.
 enum Obtained {
-    /// The control plane accepts it.
+    /// A bundle with the new issuer, verified and ready for use.
     Bundle(Box<X509Bundle>),
     Later {
         secs: i64,
@@ -117,7 +125,7 @@ impl ExternalIssuer {
 
     /// Reads the store, and asks for an issuer if it needs one.
     pub async fn check(&self) {
-        // The reconciler reports a store that cannot be read.
+        // Ignore a failed read, because the bundle reconciler reports that.
         let Ok(read) = self.store.read().await else { return };
         let now = self.options.clock.now();
         let needs = external::needs_issuer(&read.snapshot, &self.options.config.policy, now);
@@ -135,7 +143,8 @@ impl ExternalIssuer {
         }
     }
 
-    /// Asks the authority once and stores the result, unless another replica is asking or has just failed.
+    /// Claims the attempt with a conditional write, asks the authority once, and stores the issuer or the failure. Does
+    /// nothing while another replica holds the claim, or during the backoff after a failure.
     pub async fn attempt(&self, read: Read) -> Result<(), StoreError> {
         let (mut record, now) = (IssuerRecord::of(&read.snapshot), self.options.clock.now());
         let is_commanded = read.snapshot.rotation.command.as_deref() == Some(RENEW);
@@ -182,7 +191,8 @@ impl ExternalIssuer {
             |_| Failure::new(Cause::Unavailable, format!("the authority did not answer within {ANSWER_TIMEOUT:?}"));
         let chain = match timeout(ANSWER_TIMEOUT, authority.sign(&request)).await.map_err(silent)?? {
             Answer::Chain(chain) => chain,
-            // The wait for the skew, and as much again for a clock that is ahead. Beyond that, a clock is wrong.
+            // Allow one skew for the normal wait, and another for an authority whose clock is ahead. A longer wait
+            // means that a clock is wrong.
             Answer::TooFresh { chain, by_secs } if by_secs <= 2 * skew + CLAIM_SECS => {
                 self.accept(&chain, key, clock.now() + by_secs)?;
                 return Ok(Obtained::Later { secs: by_secs });
@@ -194,14 +204,15 @@ impl ExternalIssuer {
         Ok(Obtained::Bundle(Box::new(self.accept(&chain, key, clock.now())?)))
     }
 
-    /// The bundle of an answer, if it can be used at this time.
+    /// Builds a bundle from the authority's answer, and checks that it is usable at the time `now`.
     fn accept(&self, chain: &str, key: &PrivateKey, now: i64) -> Result<X509Bundle, Failure> {
         let new = self.options.config.policy.roots.read_answer(chain, key, now)?;
         self.verify(&new, now).map_err(Failure::unusable)?;
         Ok(new)
     }
 
-    /// Name constraints may exclude a DNS name of a service, which could then not be reached.
+    /// Signs and verifies test certificates with the bundle: one without DNS names, and one for each DNS name of the
+    /// control plane. The issuer's name constraints may exclude such a name, which would make that service unreachable.
     fn verify(&self, bundle: &X509Bundle, now: i64) -> Result<(), String> {
         let names = self.options.names.load();
         sign_and_verify_with(bundle, &names.sentry, &[], now)?;
@@ -211,7 +222,8 @@ impl ExternalIssuer {
         })
     }
 
-    /// Stores the answer to the request for `key`, or its failure.
+    /// Stores the answer to the request for `key`, or its failure. Does nothing if that is no longer the pending
+    /// request.
     async fn finish(&self, key: &[u8], answer: &Result<Obtained, Failure>) -> Result<(), StoreError> {
         let Read { snapshot, revision } = self.store.read().await?;
         if snapshot.rotation.requested_key != key {
@@ -247,14 +259,16 @@ impl ExternalIssuer {
         Ok(())
     }
 
-    /// In seconds. At most a thirtieth of the lifetime, so that a short-lived issuer gets many attempts.
+    /// The backoff in seconds after this many consecutive failures. It doubles from 5 s up to ten minutes, but is at
+    /// most a thirtieth of the issuer's lifetime, so that a short-lived issuer still gets many attempts.
     fn pause_after(&self, failures: u32) -> i64 {
         let longest = (self.options.config.lifetime / 30).min(Duration::from_mins(10));
         let pause = Backoff { first: Duration::from_secs(5), longest }.after(failures);
         i64::try_from(pause.as_secs()).unwrap_or_default()
     }
 
-    /// The snapshot with the new issuer; `None` if it is not needed any more.
+    /// Returns the snapshot to store with the new issuer, and the kind of change to report. `None` if the issuer is no
+    /// longer needed.
     fn adopt(&self, snapshot: &Snapshot, new: &X509Bundle, now: i64) -> Result<Option<(Snapshot, Stored)>, Failure> {
         let policy = &self.options.config.policy;
         let record = IssuerRecord::succeeded(snapshot, new.issuer_id(), now);
@@ -279,7 +293,8 @@ impl ExternalIssuer {
         Ok(Some((next, stored)))
     }
 
-    /// Fails unless a sidecar that has only the old root accepts the result.
+    /// Cross-signs the new root with the old issuer. Fails unless a sidecar that trusts only the old root would accept
+    /// the resulting chain.
     fn bridge(&self, new: &X509Bundle, old: &X509Bundle, now: i64) -> Result<Successor, String> {
         let successor = bridged(new, old).map_err(|error| error.to_string())?;
         let anchors = old.lineage().root().pem().into_bytes();
@@ -288,6 +303,7 @@ impl ExternalIssuer {
         Ok(successor)
     }
 
+    /// Updates the metrics of the issuer's renewal.
     fn show(&self, snapshot: &Snapshot) {
         let failure = self.refused.lock().clone().or(IssuerRecord::of(snapshot).failure);
         self.metrics.renewal.show(IssuerRecord::renewal_in(snapshot), failure.map(|failure| failure.cause));

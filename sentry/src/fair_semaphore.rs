@@ -1,7 +1,7 @@
 //! Limits concurrent work, such as token reviews and slow signatures, and divides it fairly among client addresses.
 //!
-//! A request first waits for a permit of its address, then for one of the total. So an address with many requests
-//! cannot delay those of others for long.
+//! A request first waits for a permit of its IP address, and then for one of the shared pool. So an address with many
+//! requests cannot fill the shared queue, and delays other addresses only briefly.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -16,11 +16,12 @@ pub struct FairSemaphore {
     of_address: KeyedSemaphores<IpAddr>,
 }
 
-/// Released when it is dropped.
+/// Allows one unit of concurrent work. Dropping it releases the permits of both the address and the shared pool.
 #[derive(Debug)]
 pub struct Permit {
     _of_all: OwnedSemaphorePermit,
-    /// `None` for a proxy in this pod, through which all clients come.
+    /// `None` if the address is that of a proxy in this pod. All clients come through such a proxy, so the per-address
+    /// limit does not apply.
     _of_address: Option<OwnedSemaphorePermit>,
 }
 
@@ -29,7 +30,7 @@ impl FairSemaphore {
         Self { all: Arc::new(Semaphore::new(permits.total)), of_address: KeyedSemaphores::new(permits.per_address) }
     }
 
-    /// Returns `None` if the deadline passes first.
+    /// Waits for a permit for a client at `address`. Returns `None` if the deadline passes first.
     pub async fn acquire(&self, address: IpAddr, deadline: Instant) -> Option<Permit> {
         let own = self.of_address.of(address);
         let permit = async {

@@ -1,4 +1,5 @@
-//! The gRPC method `SignCertificate`. Each answer causes one line in the audit log and counts in the metrics.
+//! The handler of the gRPC method `SignCertificate`: authenticates the caller, checks its request, and signs. Each
+//! result is written to the audit log and counted in the metrics.
 
 use std::net::{IpAddr, Ipv6Addr};
 use std::sync::Arc;
@@ -48,7 +49,8 @@ impl Ca for CaService {
         let unknown = || CallContext::new(IpAddr::V6(Ipv6Addr::UNSPECIFIED));
         let context = request.extensions().get().copied().unwrap_or_else(unknown);
         let mut request = request.into_inner();
-        // The request may wait seconds for its token review, and only its bytes are reserved.
+        // Drop surplus audiences now. The request may wait seconds for its token review, and the server has reserved
+        // memory only for its encoded size, which a long list far exceeds once it is decoded.
         request.jwt_audiences = deciding_audiences(request.jwt_audiences);
         let mut call = Call {
             service: self,
@@ -88,7 +90,8 @@ impl CaService {
     }
 }
 
-/// A running call. It is counted when it is dropped, also if the caller has gone.
+/// Guard for a call in flight. Dropping it records the outcome and latency in the metrics, so that cancelled calls are
+/// counted too.
 struct Call<'a> {
     service: &'a CaService,
     validator: &'static str,

@@ -1,4 +1,4 @@
-//! HTTP clients for servers that the user names: that of a key set, and OpenBao.
+//! HTTP clients for the external servers that a user configures: the server of a JWKS, and OpenBao.
 
 mod verifier;
 
@@ -17,8 +17,8 @@ use verifier::Verifier;
 
 pub type Client<B> = hyper_util::client::legacy::Client<HttpsConnector<HttpConnector>, B>;
 
-/// A client for HTTP and HTTPS. `ca`: the PEM of the server's authorities; `None` uses the system's roots. The error
-/// says what is wrong with `ca`.
+/// Creates a client for HTTP and HTTPS. `ca` is the PEM of the CAs that verify the server; `None` uses the system's
+/// roots. The error says what is wrong with `ca`.
 pub fn client<B: Body<Data: Send> + Send>(ca: Option<&[u8]>) -> Result<Client<B>, String> {
     let roots = ca.map_or_else(|| Ok(system_roots()), private_roots)?;
     let tls = ClientConfig::builder_with_provider(Arc::clone(provider()))

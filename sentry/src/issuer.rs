@@ -22,13 +22,14 @@ use crate::crypto::{self, CryptoError};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum IssueError {
-    /// The issuer or its root has ended or will end soon.
+    /// The issuer or its root has expired or is about to expire.
     #[error(transparent)]
     Expiring(#[from] IssuerExpiring),
     /// The crypto library returned an error.
     #[error(transparent)]
     Crypto(#[from] CryptoError),
-    /// The certificate would not be valid for clients with another time.
+    /// This machine's clock differs too much from the API server's, so clients might see the certificate as expired or
+    /// not yet valid.
     #[error(transparent)]
     Clock(#[from] ClocksDiffer),
 }
@@ -36,7 +37,7 @@ pub enum IssueError {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("sentry's clock is {ahead_secs}s ahead of the API server's, allowed are {allowed_secs}s either way")]
 pub struct ClocksDiffer {
-    /// Negative if sentry's clock is behind.
+    /// Seconds by which sentry's clock is ahead of the API server's; negative if it is behind.
     pub ahead_secs: i64,
     /// Value of `allowedClockSkew`.
     pub allowed_secs: u64,
@@ -79,7 +80,8 @@ impl Issuer {
         Self { bundle, changed, lifetimes, api_clock: ApiClock::default() }
     }
 
-    /// Compares this machine's clock with the API server's before it signs.
+    /// Sets the API server's clock. [`Self::issue`] refuses to sign while this machine's clock differs from it by more
+    /// than the allowed skew.
     #[must_use]
     pub fn compared_with(self, api_clock: ApiClock) -> Self {
         Self { api_clock, ..self }
@@ -100,7 +102,7 @@ impl Issuer {
         self.changed.send_modify(|count| *count += 1);
     }
 
-    /// Changes whenever the bundle is replaced.
+    /// A watch channel that is notified whenever the bundle is replaced.
     pub fn changed_rx(&self) -> watch::Receiver<u64> {
         self.changed.subscribe()
     }
@@ -114,7 +116,7 @@ impl Issuer {
         self.sign(approved.id(), approved.dns(), approved.images().json(), approved.key())
     }
 
-    /// Signs sentry's own certificate, also while the clocks differ.
+    /// Signs sentry's own serving certificate. Unlike [`Self::issue`], it does not check the clock.
     pub fn issue_own(&self, id: &SpiffeId, key: &PublicKey) -> Result<Issued, IssueError> {
         self.sign(id, &[], None, key)
     }
@@ -132,13 +134,14 @@ pub fn sign_leaf(x509: &X509Bundle, leaf: &Leaf<'_>) -> Result<Vec<u8>, CryptoEr
     Ok(x509.signer().sign(leaf.params()?, leaf.key, x509.key())?)
 }
 
-/// Signs a certificate that is valid for one second, and verifies it like the services of the control plane. This also
-/// finds faults for which [`X509Bundle::load`] has no check, such as name constraints and unknown critical extensions.
+/// Tests a bundle: signs a throwaway certificate that is valid for one second, and verifies it as the services of the
+/// control plane would. This also finds faults for which [`X509Bundle::load`] has no check, such as name constraints
+/// and unknown critical extensions.
 pub fn sign_and_verify(x509: &X509Bundle, id: &SpiffeId, now: i64) -> Result<(), Problem> {
     sign_and_verify_with(x509, id, &[], now).map_err(|reason| Problem::Unaccepted { reason })
 }
 
-/// The same for a certificate with these DNS names. The error is the reason.
+/// Like [`sign_and_verify`], but the test certificate also has these DNS names. The error says why it was not accepted.
 pub fn sign_and_verify_with(x509: &X509Bundle, id: &SpiffeId, dns: &[String], now: i64) -> Result<(), String> {
     let unaccepted = |error: &dyn std::error::Error| runtime::error_chain(error);
     let validity = Validity { not_before: now, not_after: now };

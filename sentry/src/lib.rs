@@ -81,7 +81,8 @@ use crate::validators::Validators;
 use crate::validators::jwks::{self, JwksOptionError, JwksValidator};
 use crate::validators::kubernetes::KubernetesValidator;
 
-/// Below the 30 s after which Kubernetes kills a pod. Calls take at most 3 s.
+/// Time that the tasks get to finish at shutdown. It is below the 30 s after which Kubernetes kills a pod, and above
+/// the 3 s that a call takes at most.
 const SHUTDOWN_DEADLINE: Duration = Duration::from_secs(10);
 
 #[derive(Debug, thiserror::Error)]
@@ -94,7 +95,7 @@ pub async fn run(config: Config) -> Result<(), BoxError> {
     let mut registry = runtime::metrics::registry(&health);
     let metrics = Metrics::register(&mut registry);
     let mut tasks = TaskSet::new();
-    // Registered before the endpoint answers, because a process without targets counts as ready.
+    // Register the health targets before `/healthz` is served, because a process without targets counts as ready.
     let security = health.target("security-provider");
     let server = health.target("sentry-server");
     start_admin(&config, &health, registry, &mut tasks).await?;
@@ -130,7 +131,7 @@ pub async fn run(config: Config) -> Result<(), BoxError> {
     }
     let jwks = start_jwks(&config, &settings, &health, &metrics, &mut tasks).await?;
     if jwks.is_some() {
-        // Replaces `insecure`, as in upstream.
+        // A configured `jwks` validator turns off the `insecure` one, as in upstream.
         validators = Validators { jwks, insecure: false, ..validators };
     }
     start_oidc(&config, &issuer, &health, &mut tasks).await?;
@@ -142,7 +143,7 @@ pub async fn run(config: Config) -> Result<(), BoxError> {
     tasks.spawn("sentry.bundle", |stop| reconciler.run(issuer, stop));
     tasks.spawn("sentry.serving", |stop| serving.run(stop));
     tasks.spawn("sentry.grpc", move |stop| async move {
-        // When the server ends, dropping this makes sentry unready.
+        // Hold this health target until the server ends. Dropping it then makes sentry unready.
         let _security = security;
         server.ready();
         let served = Server::new(service, metrics).serve(incoming, config.max_connections, stop).await;
@@ -177,7 +178,8 @@ async fn start_admin(
     Ok(())
 }
 
-/// `None` in standalone mode. Each response updates `clock`.
+/// Creates the Kubernetes client, or returns `None` in standalone mode. The `Date` header of each response updates
+/// `clock`.
 async fn kube_client(config: &Config, clock: ApiClock) -> Result<Option<Client>, KubeConfigError> {
     match config.mode {
         Mode::Kubernetes => {
@@ -201,6 +203,7 @@ async fn settings(config: &Config, client: Option<&Client>) -> Result<Settings, 
     system_configuration::from_cluster(client, namespace, &config.configuration).await
 }
 
+/// Refuses to run as root in Kubernetes, unless an environment variable turns the check off.
 fn check_user(mode: Mode) -> Result<(), RunsAsRoot> {
     let is_allowed = std::env::var("DAPR_UNSAFE_SKIP_CONTAINER_UID_GID_CHECK").is_ok_and(|value| value == "true");
     runtime::refuse_root(mode == Mode::Standalone || is_allowed)
@@ -231,7 +234,7 @@ fn reconciler_options(config: &Config, settings: &Settings, clock: ApiClock) -> 
     }
 }
 
-/// `None` if no external authority is named.
+/// Creates the client and the options for the external authority; `None` if none is configured.
 fn external_options(
     config: &Config,
     settings: &Settings,
@@ -251,7 +254,8 @@ fn rotation_options(
     cluster: Option<ClusterCache>,
     clock: ApiClock,
 ) -> RotationOptions {
-    // Callers of the `jwks` validator need not be pods of this cluster. In standalone mode there are no pods.
+    // Sentry can find the sidecars that need the old root only if all of them are pods of this cluster. That is not so
+    // in standalone mode, and need not be so for callers of the `jwks` validator.
     let sidecars = match cluster {
         Some(cluster) if settings.jwks.is_empty() => Sidecars::Pods(cluster),
         _ => Sidecars::Unseen,
@@ -262,7 +266,7 @@ fn rotation_options(
         settings: core::rotation::Settings {
             before: config.rotation.before,
             settle: config.rotation.settle,
-            // A replica whose clock is ahead issues certificates that end later.
+            // Add the skew, because a replica whose clock is ahead issues certificates that expire later.
             ttl: i64::try_from((settings.lifetimes.ttl() + settings.lifetimes.skew()).as_secs()).unwrap_or(i64::MAX),
             is_external: config.external.is_some(),
             allows_outage: config.allows_outage,
@@ -317,7 +321,7 @@ fn start_validators(
     (Validators { kubernetes: Some(validator), jwks: None, insecure: false }, Some(cluster))
 }
 
-/// The configured `jwks` validator. If there are several, the last one is used, as in upstream.
+/// Starts the `jwks` validator, if the Configuration has one. If it has several, the last one is used, as in upstream.
 async fn start_jwks(
     config: &Config,
     settings: &Settings,

@@ -4,8 +4,8 @@ use std::process::ExitCode;
 
 use sentry::args::Args;
 
-/// One worker thread for every two cores, and at most two in total. With two workers on two cores, they wake each other
-/// several times for each connection, which costs 5 % of the CPU time.
+/// Default number of tokio worker threads: one for every two cores, and at most two. Two workers on two cores would
+/// wake each other several times for each connection, which costs 5 % of the CPU time.
 fn default_workers() -> usize {
     std::thread::available_parallelism().map_or(1, |cores| cores.get().div_ceil(2).min(2))
 }

@@ -1,4 +1,4 @@
-//! Metrics: the six of upstream, with upstream's names, and new ones.
+//! Sentry's Prometheus metrics: the six that upstream's sentry has, under the same names, and those of this project.
 //!
 //! Labels have fixed sets of values, and never contain an app id, pod or address.
 
@@ -49,36 +49,40 @@ pub struct PhaseLabel {
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
 pub struct Outcome {
     pub validator: &'static str,
-    /// `issued`, or the reason in the audit log.
+    /// `issued`, `cancelled`, or the reason for the refusal as in the audit log.
     pub reason: &'static str,
 }
 
-/// Clones share the metrics.
+/// Handles to all metrics of sentry. Clones update the same metrics.
 #[derive(Debug, Clone)]
 pub struct Metrics {
     pub received: Counter,
     pub success: Counter,
     pub failure: Family<Reason, Counter>,
+    /// Failed attempts to sign sentry's own serving certificate.
     pub serving_failed: Family<Reason, Counter>,
+    /// Changes of the trust bundle that this replica has written or adopted.
     pub changed: Counter,
     pub issuer_expiry: Gauge,
     pub outcomes: Family<Outcome, Counter>,
     pub latency: Family<Outcome, Histogram>,
     /// 1 while the stored bundle has this problem.
     pub bundle_problem: Family<Reason, Gauge>,
-    /// Failed attempts within a call.
+    /// Transient failures within a call, such as a token review that timed out. Sentry retries these itself.
     pub retries: Family<Reason, Counter>,
     /// Calls that wait for a token review.
     pub waiting: Gauge,
     /// 1 for the current phase of a root rotation.
     pub rotation_phase: Family<PhaseLabel, Gauge>,
-    /// -1 if the pods cannot be counted.
+    /// Pods that trust only the old root during a root rotation; -1 if they cannot be counted.
     pub old_anchor_pods: Gauge,
-    /// In Unix seconds; 0 if no sidecar depends on an old root.
+    /// When the sidecars that depend on an old root lose their connections, in Unix seconds; 0 if there are none.
     pub old_root_end: Gauge,
+    /// 1 while sentry moves from an external authority's root to its own.
     pub leaving: Gauge,
     /// 1 if the root should be replaced but cannot be, for this reason.
     pub rotation_blocked: Family<Reason, Gauge>,
+    /// Requests that the server rejected before they reached the handler.
     pub turned_away: Family<Reason, Counter>,
     pub freshness: Freshness,
     pub renewal: RenewalMetrics,
@@ -87,12 +91,14 @@ pub struct Metrics {
     expiry: Arc<Expiry>,
 }
 
-/// End of the certificates whose remaining time is reported.
+/// The sources of the `*_expiry_seconds` gauges. `root` and `issuer` are expiry times in Unix seconds, or 0 until they
+/// are known.
 #[derive(Debug, Default)]
 struct Expiry {
     root: AtomicI64,
     issuer: AtomicI64,
-    /// The source of `dapr_certificate_expiry_seconds`.
+    /// The process's health state, which knows the expiry of the serving certificate. It is also the source of
+    /// `dapr_certificate_expiry_seconds`.
     serving: OnceLock<Health>,
 }
 
@@ -135,8 +141,8 @@ impl Metrics {
         metrics
     }
 
-    /// Creates the series of alerts and dashboards. `increase` and `rate` would miss the requests before the first
-    /// sample of a series.
+    /// Creates the series that alerts and dashboards use, with the value 0. Otherwise PromQL's `increase` and `rate`
+    /// would miss the requests before the first sample of a series.
     fn start_at_zero(&self) {
         for validator in ["kubernetes", "jwks", "insecure"] {
             for reason in ["issued", "unavailable", "internal"] {
@@ -196,7 +202,8 @@ impl Metrics {
         registry.register("dapr_sentry_requests_waiting", "Calls that wait for a token review", self.waiting.clone());
     }
 
-    /// Reports handshakes and connections from now on.
+    /// Connects the metrics of handshakes and connections to the server's counters. They are absent until this is
+    /// called.
     pub fn show_server(&self, handshakes: Arc<Counters>, connections: Admission) {
         self.server.show(handshakes, connections);
     }
@@ -234,7 +241,9 @@ impl Metrics {
         self.info.set_authority(bundle);
     }
 
-    /// `needed_until`: the end of an older root that some sidecars depend on. Alerts must fire for that too.
+    /// Sets the expiry gauges of the root and the issuer. `needed_until` is another deadline, such as the expiry of an
+    /// old root that some sidecars depend on. If it is earlier, the gauges show it instead, so that the expiry alerts
+    /// fire for it too.
     pub fn show_earliest_end(&self, bundle: &X509Bundle, needed_until: Option<i64>) {
         let earliest = |end: i64| needed_until.map_or(end, |needed| needed.min(end));
         self.bundle_expiry(earliest(bundle.root_not_after()), earliest(bundle.issuer_not_after()));
@@ -251,7 +260,7 @@ impl Metrics {
     }
 }
 
-/// Seconds until the end, computed at each scrape.
+/// Exports the seconds until the root, the issuer and the serving certificate expire, computed at each scrape.
 #[derive(Debug)]
 struct SecondsToExpiry(Arc<Expiry>);
 

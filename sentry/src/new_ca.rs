@@ -1,4 +1,6 @@
-//! Creates certificate authorities: the first one, and the successor in a root rotation with its bridge to the old root.
+//! Creates sentry's own certificate authorities: the first one, and the new one of a root rotation. For a rotation it
+//! also creates the *bridge*: a copy of the new root, cross-signed by the old issuer, through which pods that trust
+//! only the old root accept new certificates.
 
 use identity::SpiffeId;
 use rcgen::CertifiedIssuer;
@@ -19,9 +21,10 @@ pub fn generate_ca(sentry: &SpiffeId, lifetimes: Lifetimes, now: i64) -> Result<
     root_and_issuer(sentry, validity, crypto::new_ed25519)
 }
 
-/// Creates a CA that replaces `old`, whose issuer also signs the new root. Its lifetime starts at the end of the old
-/// CA, because the old root may stay until then. It keeps the type of key, because upstream's sentry before 1.17.7
-/// cannot load Ed25519. There is no bridge if a path length forbids it.
+/// Creates the CA that replaces `old`, with a bridge unless a path length constraint of `old` forbids one.
+///
+/// The new CA is valid at once, and expires a year after the old one, because the old root may stay in use until it
+/// expires. It has the same type of key as the old one, because upstream's sentry before 1.17.7 cannot load Ed25519.
 pub fn generate_successor(
     sentry: &SpiffeId,
     lifetimes: Lifetimes,
@@ -37,7 +40,8 @@ pub fn generate_successor(
     bridged(&X509Bundle::load(new, now).expect("a new CA is valid"), old)
 }
 
-/// Lets the issuer of `old` sign a copy of the root of `new`, which needs no key of that root.
+/// Returns `new` with a bridge to `old` appended to its chain. The old issuer signs a copy of the new root, so the new
+/// root's private key is not needed.
 pub fn bridged(new: &X509Bundle, old: &X509Bundle) -> Result<Successor, CryptoError> {
     let lineage = new.lineage();
     let root = lineage.root();

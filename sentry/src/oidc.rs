@@ -28,7 +28,7 @@ use crate::core::bundle::Bundle;
 use crate::core::tokens::oidc::{Discovery, DiscoveryRequest, DiscoveryResponse, Resource};
 use crate::issuer::Issuer;
 
-/// Clients may be far away, and send no bodies.
+/// Limits of the HTTP server. Its clients may be on distant networks, and their requests have no bodies.
 const LIMITS: Limits = Limits {
     connections: 512,
     per_address: 128,
@@ -44,11 +44,11 @@ pub struct OidcServer {
     pub discovery: Discovery,
     pub issuer: Arc<Issuer>,
     pub tls: Option<TlsFiles>,
-    /// Ready when the server can answer.
+    /// The health target, which becomes ready when the server can answer.
     pub target: Target,
 }
 
-/// The certificate that was last read.
+/// The server's TLS certificate and key, as last loaded from the files.
 #[derive(Debug, Default)]
 struct CurrentKey(ArcSwapOption<CertifiedKey>);
 
@@ -125,16 +125,17 @@ fn server_config(current: &Arc<CurrentKey>) -> Result<Arc<ServerConfig>, rustls:
     Ok(Arc::new(config))
 }
 
-/// Any method is routed, because the host is checked first.
+/// The routes of the key set and the discovery document. They accept every HTTP method, because a forbidden host must
+/// be reported before a wrong method.
 pub fn router(discovery: &Discovery, issuer: &Arc<Issuer>) -> Router {
-    // The prefix is literal text, also where axum would see a pattern in it.
+    // The prefix is literal text. So axum's checks for `:` and `*` are turned off, and braces are escaped below.
     let mut router = Router::new().without_v07_checks().fallback(not_found);
     for resource in [Resource::Keys, Resource::Configuration] {
         let path = format!("{}{}", discovery.prefix, resource.path()).replace('{', "{{").replace('}', "}}");
         let (discovery, issuer) = (Arc::new(discovery.clone()), Arc::clone(issuer));
         let answer =
             move |request: Request| std::future::ready(respond(resource, &request, &discovery, &issuer.bundle()));
-        // No request has another path, and axum would panic.
+        // axum would panic on a path without a leading slash, and no request could match one anyway.
         if path.starts_with('/') {
             router = router.route(&path, any(answer));
         }
@@ -148,7 +149,8 @@ fn respond(resource: Resource, request: &Request, discovery: &Discovery, bundle:
     let parts = DiscoveryRequest { method, resource, host: value("host"), forwarded_host: value("x-forwarded-host") };
     match discovery.respond(&parts, bundle.jwt.as_ref().map(|jwt| &jwt.set)) {
         DiscoveryResponse::Json(json) => {
-            // Without an issuer the document repeats the request's host, which a shared cache must not give to others.
+            // Without a configured issuer, the document echoes the request's host, so a shared cache must not serve it
+            // to other clients.
             let is_of_request = matches!(resource, Resource::Configuration) && discovery.issuer.is_none();
             let caching = if is_of_request { "no-store" } else { "public, max-age=3600" };
             let headers = [(header::CONTENT_TYPE, "application/json"), (header::CACHE_CONTROL, caching)];

@@ -43,12 +43,12 @@ pub enum RotationError {
     Panic(#[from] JoinError),
 }
 
-/// Where sidecars run.
+/// Whether sentry can see all sidecars, and so can count those that trust only the old root.
 #[derive(Debug, Clone)]
 pub enum Sidecars {
-    /// In pods of this cluster.
+    /// All sidecars run in pods of this cluster.
     Pods(ClusterCache),
-    /// Some run outside this cluster.
+    /// Some sidecars may run outside this cluster, so they cannot be counted.
     Unseen,
 }
 
@@ -56,19 +56,19 @@ pub enum Sidecars {
 pub struct RotationOptions {
     /// Sentry's own SPIFFE ID.
     pub sentry: SpiffeId,
-    /// Determines NotBefore of the new CA.
+    /// Provides the allowed clock skew, by which NotBefore of the new CA is backdated.
     pub lifetimes: Lifetimes,
     pub settings: Settings,
     pub external: Option<Arc<ExternalConfig>>,
     pub sidecars: Sidecars,
-    /// All replicas use the time of the API server.
+    /// The API server's clock, which times the steps, so that all replicas agree.
     pub clock: ApiClock,
 }
 
 #[derive(Debug)]
 pub struct Rotation {
     options: RotationOptions,
-    /// `None` without a rotation, and if sidecars are unseen.
+    /// The watch of all pods' trust anchors. `None` while no rotation is in progress, and with [`Sidecars::Unseen`].
     pods: Option<AnchorWatch>,
     metrics: Metrics,
     warned_at: Option<Instant>,
@@ -89,7 +89,7 @@ impl Rotation {
         Self { options, pods: None, metrics, warned_at: None, warned_of_users_ca_at: None }
     }
 
-    /// Interval of checks during a rotation.
+    /// Max interval between checks during a rotation: half of the time that a new root is given to propagate.
     pub fn check_interval(&self) -> Duration {
         Duration::from_secs(self.options.settings.settle.unsigned_abs()) / 2
     }
@@ -105,8 +105,8 @@ impl Rotation {
         }
     }
 
-    /// Takes at most one step. `read`: a valid bundle whose public copy is up to date. `bundle`: the loaded bundle of
-    /// `read`.
+    /// Updates the metrics and warnings, and takes at most one step of a rotation. `read` must hold a valid bundle
+    /// whose ConfigMap is up to date, and `bundle` is that bundle in parsed form.
     pub async fn check(
         &mut self,
         read: Read,
@@ -126,7 +126,8 @@ impl Rotation {
         let mut view =
             View { snapshot: &read.snapshot, bundle: x509, settings, pinned, now, has_signed_histories: false };
         let (mut plan, mut signing) = (rotation::plan(view, |root| count_cached_pods(self.pods.as_ref(), root)), None);
-        // The removal of a root cannot be undone, and caches may be outdated.
+        // Removing a root cannot be undone, and the caches may be stale. So first ask the API server whether any pod or
+        // signed workflow still needs it, and plan again.
         if let (Step::Write(_, Change::Retired { .. }), Some(root)) = (&plan.step, plan.root)
             && view.command().is_none()
         {
@@ -150,7 +151,7 @@ impl Rotation {
             Step::Begin(trigger) => {
                 let (sentry, lifetimes, old) =
                     (self.options.sentry.clone(), self.options.lifetimes, Arc::clone(bundle));
-                // An RSA key takes seconds.
+                // Use a blocking thread, because generating an RSA key takes seconds.
                 let successor =
                     spawn_blocking(move || generate_successor(&sentry, lifetimes, &old.x509, now)).await??;
                 (rotation::announce(&read.snapshot, x509, &successor, trigger, now), Change::Announced(trigger))
@@ -171,7 +172,8 @@ impl Rotation {
         Ok(Checked::Written)
     }
 
-    /// The earliest end that needs somebody: of a root that pods hold, or of the signers of an external issuer.
+    /// Sets the expiry metrics to the earliest deadline that needs a user's action: the expiry of an old root
+    /// certificate that pods still depend on, or of the CAs above an external issuer.
     fn show_earliest_end(&self, view: View<'_>, plan: &Plan) {
         let x509 = view.bundle;
         let held_until = match &self.options.sidecars {

@@ -2,12 +2,13 @@
 //!
 //! | what | limit | at the limit |
 //! |---|---|---|
-//! | handshakes and connections, in total and of one address | `--max-connections`, and a quarter of it | one of the address with most is closed |
-//! | bytes of running requests, in total and of one address | `REQUEST_BYTES` | the same |
-//! | one request | `MESSAGE_LIMIT` | `ResourceExhausted` |
-//! | time from its first byte to the answer | `CALL_TIMEOUT` | `Unavailable` |
+//! | handshakes, and connections | `--max-connections`; a quarter per IP address | the busiest address loses one |
+//! | memory of requests in flight | `REQUEST_BYTES`, in total and per address | the busiest address loses a request |
+//! | size of one request | `MESSAGE_LIMIT` | `ResourceExhausted` |
+//! | time from a request's first byte to the answer | `CALL_TIMEOUT` | `Unavailable` |
 //!
-//! `grpc_server` handles the connections. The bytes are counted here, from the length in front of each message.
+//! `grpc_server` handles the connections. This module accounts for the memory of requests, using the length prefix of
+//! each gRPC message.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -32,17 +33,18 @@ use crate::call_context::{CALL_TIMEOUT, CallContext, Delivered};
 use crate::grpc::CaService;
 use crate::metrics::{Metrics, Reason};
 
-/// A handshake normally takes milliseconds.
+/// Timeout of a TLS handshake, which normally takes milliseconds.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Bytes of all running requests, enough for about 1,300 normal ones.
+/// Max bytes that the requests in flight may reserve. The total is enough for about 1,300 normal requests.
 const REQUEST_BYTES: Bounds = Bounds { total: 32 << 20, per_address: 8 << 20 };
-/// Messages normally have 3 KiB.
+/// Message size in bytes that every request's initial reservation covers. Typical messages have 3 KiB.
 const NORMAL_MESSAGE: usize = 8 << 10;
-/// Memory for a request with a normal message, and for its task. Larger messages need more.
+/// Bytes that every request reserves on arrival, for a normal message and for its task. A larger message makes a second
+/// reservation.
 const NORMAL_REQUEST: usize = NORMAL_MESSAGE + (16 << 10);
-/// Size limit of a message: the largest token and the other fields.
+/// Max size of a message in bytes, which leaves room for the largest allowed token and the other fields.
 const MESSAGE_LIMIT: usize = 128 << 10;
-/// Bytes that are kept of a path or a header. No known one has as many.
+/// Max bytes that are kept of a request's path and of its header `grpc-encoding`. All valid values are shorter.
 const KEPT: usize = 128;
 
 pub struct Server {
@@ -51,7 +53,8 @@ pub struct Server {
 
 struct Shared {
     service: CaServer<CaService>,
-    /// Reserved bytes of the running requests. The tokens end requests that others displace.
+    /// The memory reservations of the requests in flight. Each has a token that cancels its request if that is
+    /// displaced (evicted) to make room for another.
     reserved: Limiter<Displaceable, CancellationToken>,
     metrics: Metrics,
 }
@@ -69,10 +72,10 @@ impl Server {
 
     /// Accepts connections until `stop`, then finishes the running calls.
     ///
-    /// `total` limits handshakes, which need up to 34 KiB each, and connections, which need about 25 KiB and up to 64 KiB
-    /// for unread data.
+    /// `total` is the max number of handshakes, and also of connections. A handshake needs up to 34 KiB. A connection
+    /// needs about 25 KiB, plus up to 64 KiB for unread data.
     pub async fn serve(self, incoming: Incoming, total: usize, stop: CancellationToken) -> Result<(), BoxError> {
-        // All pods of a node may share its address.
+        // The per-address limit is generous, because all pods of a node may share the node's address.
         let bounds = Bounds { total, per_address: total / 4 };
         let incoming = incoming.handshakes(bounds).handshake_limit(HANDSHAKE_TIMEOUT);
         let admission = Admission::of_anonymous_clients(bounds);
@@ -93,7 +96,8 @@ impl grpc_server::Connection for Connection {
     type Body = Body;
 
     fn call(self: Arc<Self>, request: Request<RequestBody>) -> impl Future<Output = Response<Body>> + Send + 'static {
-        // Not in the future: thousands of requests may wait for their tasks to start, before they reserve anything.
+        // Shrink the headers now, not inside the future. Thousands of requests may be waiting for their tasks to start,
+        // and have reserved no memory until then.
         let request = with_short_head(request);
         async move {
             let turned_away = match self.answer(request, CallContext::new(self.address)).await {
@@ -111,7 +115,8 @@ impl grpc_server::Connection for Connection {
     fn ended(&self, _end: grpc_server::End) {}
 }
 
-/// Copies what tonic reads of the head, and drops the rest. Hundreds of short headers take several times their bytes.
+/// Copies the path and the header `grpc-encoding`, which are all that tonic reads, and drops the rest of the head.
+/// Hundreds of short headers would take several times their wire size in memory.
 fn with_short_head(request: Request<RequestBody>) -> Request<RequestBody> {
     const ENCODING: &str = "grpc-encoding";
     let kept = |bytes: &[u8]| Bytes::copy_from_slice(&bytes[..bytes.len().min(KEPT)]);
@@ -126,7 +131,7 @@ fn with_short_head(request: Request<RequestBody>) -> Request<RequestBody> {
     short
 }
 
-/// Why a request did not reach the service.
+/// Why the server rejected a request itself, so that the client got no answer from the handler.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 enum TurnedAway {
     #[error("request has {found} bytes, allowed are {MESSAGE_LIMIT}")]
@@ -160,7 +165,7 @@ impl From<TurnedAway> for Status {
             TurnedAway::TooLarge { .. } => Self::resource_exhausted(text),
             TurnedAway::TooLong => Self::invalid_argument(text),
             TurnedAway::BrokenOff => Self::cancelled(text),
-            // Sidecars repeat these requests.
+            // Sidecars retry after `Unavailable`.
             TurnedAway::TooSlow | TurnedAway::Overload => Self::unavailable(text),
         }
     }
@@ -186,8 +191,8 @@ impl Connection {
         }
     }
 
-    /// Reserves memory until the result is dropped. If other requests must be ended for that, their tokens are
-    /// cancelled. `displaced` is the token of this request.
+    /// Reserves `bytes` of memory until the result is dropped, and cancels other requests if that is needed to make
+    /// room. `displaced` is cancelled in turn if a later request evicts this one.
     fn reserve(&self, bytes: usize, displaced: &CancellationToken) -> Result<Reservation, TurnedAway> {
         let newcomer = Newcomer { address: self.address, amount: bytes, activity: Displaceable::Always };
         let reserved = self.shared.reserved.admit(newcomer).0.ok_or(TurnedAway::Overload)?;
@@ -235,6 +240,6 @@ type Reservation = Permit<Displaceable, CancellationToken>;
 
 struct Received {
     message: Bytes,
-    /// For a message that is larger than normal.
+    /// The additional reservation for a message above `NORMAL_MESSAGE`.
     reserved: Option<Reservation>,
 }

@@ -1,5 +1,6 @@
-//! Sentry's own certificate, which it signs itself. It is renewed after half of its life, when the trust bundle
-//! changes, and if it is not valid yet because the clock was ahead. The next handshake uses the new one.
+//! The TLS certificate of sentry's own gRPC server, which sentry signs with its issuer. It is renewed after half of its
+//! lifetime, when the trust bundle changes, and if it is not valid yet because the clock was ahead when it was signed.
+//! The next handshake uses the new one.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,9 +16,9 @@ use crate::crypto::{self, CryptoError};
 use crate::issuer::{IssueError, Issuer};
 use crate::metrics::{Metrics, Reason};
 
-/// How often the wall clock is checked, because timers do not notice its jumps.
+/// Max time between two checks of whether the renewal is due. One long timer would not notice a jump of the wall clock.
 const CHECK_EVERY: Duration = Duration::from_secs(30);
-/// Shortest pause between renewals, however short certificates live.
+/// Min time between two checks, which prevents a busy loop with very short-lived certificates.
 const LEAST_PAUSE: Duration = Duration::from_millis(500);
 /// Pause after a failed renewal.
 const RETRY_EVERY: Duration = Duration::from_secs(10);
@@ -52,7 +53,8 @@ impl ServingCertificate {
         self.svid_tx.subscribe()
     }
 
-    /// Fails while the clocks differ.
+    /// Renews the certificate. Fails instead if this machine's clock differs from the API server's by more than the
+    /// allowed skew.
     fn check_clock_and_renew(&self) -> Result<(), ServingError> {
         self.issuer.check_clock().map_err(IssueError::from)?;
         self.renew()
@@ -92,7 +94,7 @@ impl ServingCertificate {
             let replaced = tokio::select! {
                 biased;
                 () = stop.cancelled() => return Ok(()),
-                // The issuer has the sender, and this task keeps the issuer.
+                // This cannot fail: the issuer owns the sender, and this task keeps the issuer alive.
                 _ = changed.changed() => true,
                 () = sleep(pause) => false,
             };

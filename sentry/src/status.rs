@@ -1,7 +1,7 @@
 //! Maps errors to the gRPC status of the caller, and to the reason in the audit log.
 //!
-//! Codes and texts are upstream's where clients depend on them (docs/compatibility/sentry.md#order-of-the-checks).
-//! Upstream's text comes first, then the reason.
+//! Codes and messages are those of upstream's sentry where clients depend on them
+//! (docs/compatibility/sentry.md#order-of-the-checks). Further details come after upstream's message.
 
 use tokio::task::JoinError;
 use tonic::{Code, Status};
@@ -13,7 +13,8 @@ use crate::crypto::CryptoError;
 use crate::issuer::IssueError;
 use crate::validators::AuthError;
 
-/// Bytes of a status text. Some repeat parts of the request, and each stays in memory until its client reads it.
+/// Max size of a status message in bytes. Some messages repeat parts of the request, and each stays in memory until its
+/// client reads it.
 const TEXT_LIMIT: usize = 1 << 10;
 
 #[derive(Debug, thiserror::Error)]
@@ -26,7 +27,7 @@ pub enum SignError {
     Issue(#[from] IssueError),
     #[error(transparent)]
     Audiences(#[from] AudienceError),
-    /// No signature was possible before the deadline.
+    /// Too many signatures were in flight, and this request's could not start before the deadline.
     #[error("too many signatures under way, try again")]
     Overload,
     #[error("signing panicked")]
@@ -38,7 +39,8 @@ pub enum SignError {
 }
 
 impl From<JoinError> for SignError {
-    /// The thread is cancelled only when the process ends, so any other error is a panic.
+    /// Converts the failure of a blocking signing task. Unless it panicked, it was cancelled because the process is
+    /// shutting down, and the client should retry as after an overload.
     fn from(error: JoinError) -> Self {
         if error.is_panic() { Self::Panicked } else { Self::Overload }
     }
@@ -72,7 +74,7 @@ impl SignError {
                 Code::Unavailable
             }
             Self::Issue(IssueError::Expiring(_)) => Code::FailedPrecondition,
-            // Upstream notices invalid names only when it signs.
+            // Upstream notices an invalid name only when it signs, and so reports `Internal`.
             Self::Approve(ApproveError::Name { .. })
             | Self::Issue(IssueError::Crypto(_))
             | Self::Panicked

@@ -1,4 +1,5 @@
-//! Reads `spec.mtls` of the Configuration, from the API server or, in standalone mode, from a YAML file.
+//! Reads sentry's settings from `spec.mtls` of the control plane's Configuration: the lifetime of certificates, the
+//! allowed clock skew and the token validators. It comes from the API server or, in standalone mode, from a YAML file.
 
 use std::path::Path;
 use std::time::Duration;
@@ -12,7 +13,8 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::core::issuance::validity::{LifetimeError, Lifetimes};
 
-/// Helm installs sentry before its Configuration, because it applies custom resources last.
+/// How long to wait for the Configuration at startup. Helm installs sentry before its Configuration, because it applies
+/// custom resources last.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 const RETRY_AFTER: Duration = Duration::from_millis(500);
 /// Time limit of one request, after which it is sent again.
@@ -92,11 +94,11 @@ struct TokenValidator {
 #[derive(Debug, Clone, Default)]
 pub struct Settings {
     pub lifetimes: Lifetimes,
-    /// Options of each `jwks` validator. Names are in lower case.
+    /// The options of each `jwks` validator, as pairs of a lowercase name and a value.
     pub jwks: Vec<Vec<(String, String)>>,
 }
 
-/// Waits up to 20 s for the Configuration.
+/// Reads the Configuration from the API server. Retries for 20 s while it is missing or cannot be read.
 pub async fn from_cluster(client: &Client, namespace: &str, name: &str) -> Result<Settings, ConfigurationError> {
     let deadline = Instant::now() + WAIT_TIMEOUT;
     loop {

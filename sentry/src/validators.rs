@@ -1,7 +1,7 @@
-//! The enabled validators, and their results.
+//! Selects the token validator that a certificate request names, and authenticates the caller with it.
 //!
-//! A refused caller gets its refusal at once. Temporary errors are retried within the call until its deadline, and
-//! are never reported as a refusal.
+//! An invalid token or identity is refused at once. The validators retry temporary errors within the call until its
+//! deadline, and then report them as unavailability, never as a refusal.
 
 mod error;
 pub mod jwks;
@@ -18,16 +18,18 @@ use kubernetes::KubernetesValidator;
 
 #[derive(Debug, Default)]
 pub struct Validators {
-    /// The default if it is enabled.
+    /// Checks service account tokens with a TokenReview. If enabled, it handles requests that name no validator.
     pub kubernetes: Option<KubernetesValidator>,
-    /// Never the default.
+    /// Verifies tokens with a JSON Web Key Set. It handles only requests that name it.
     pub jwks: Option<JwksValidator>,
-    /// Accepts every request. The default if it is enabled.
+    /// Whether the `insecure` validator is enabled, which grants any well-formed identity without a token. It then
+    /// handles requests that name no validator.
     pub insecure: bool,
 }
 
 impl Validators {
-    /// Name for logs and metrics of the validator that handles this request.
+    /// The name, for logs and metrics, of the validator that handles a request with this `token_validator` field;
+    /// `none` if no enabled one does.
     pub fn name(&self, validator: i32) -> &'static str {
         match self.resolve(validator) {
             Ok(TokenValidator::Kubernetes) => "kubernetes",

@@ -1,5 +1,6 @@
-//! Finds the pods that do not trust a new root. Sidecars that were added by hand and upstream's scheduler have no label
-//! to select them by, so this reads all pods, and exists only during a root rotation.
+//! Finds the pods that do not trust the new root of a root rotation. Manually injected sidecars and upstream's
+//! scheduler have no label to select them by, so this watches all pods of the cluster. It therefore runs only during a
+//! rotation.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,14 +16,14 @@ use crate::core::rotation::NewRoot;
 
 /// Largest number of names in [`OldAnchorPods`].
 const NAMED_PODS: usize = 10;
-/// How long the start waits for the first list. Until that arrives, pods cannot be counted.
+/// How long [`AnchorWatch::start`] waits for the initial list of pods. Until that list arrives, pods cannot be counted.
 const FIRST_LIST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Pods that do not trust the new root.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct OldAnchorPods {
     pub count: usize,
-    /// Names of some of them.
+    /// `namespace/name` of the first few of these pods, for messages.
     pub names: Vec<String>,
 }
 
@@ -62,7 +63,7 @@ impl AnchorWatch {
         Self { client, pods, _informer: task }
     }
 
-    /// Cached pods that do not trust `root`. `None` if pods cannot be listed.
+    /// The pods that do not trust `root`, according to the cache. `None` until the initial list has succeeded.
     pub fn pods_without(&self, root: NewRoot) -> Option<OldAnchorPods> {
         self.pods.all(|pods| {
             let found = pods.filter(|(_, anchors)| anchors.lack(root));
@@ -70,7 +71,8 @@ impl AnchorWatch {
         })
     }
 
-    /// The same from the API server.
+    /// The pods that do not trust `root`, from a fresh list request to the API server. A pod that cannot be parsed
+    /// counts as one of them.
     pub async fn list_pods_without(&self, root: NewRoot) -> Result<OldAnchorPods, ListError> {
         let name = |object: &Object<'_>| {
             let lacks = |pod: PodObject| pod.anchors().is_some_and(|anchors| anchors.lack(root));

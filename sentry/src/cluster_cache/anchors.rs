@@ -1,4 +1,5 @@
-//! The trust anchors that the processes of a pod use.
+//! Determines from a Pod object which trust anchors its processes loaded at their start. This matters for sidecars and
+//! for upstream's scheduler, which do not pick up a new root until they restart.
 
 use serde::Deserialize;
 use time::OffsetDateTime;
@@ -9,15 +10,17 @@ use crate::core::rotation::NewRoot;
 
 /// Environment variable from which a sidecar reads its trust anchors at its start.
 const ANCHORS: &str = "DAPR_TRUST_ANCHORS";
-/// The control-plane service that reads its trust anchors only once, unless it is [`RUST`]: the embedded etcd loads
-/// them when it starts. All other services follow the file.
+/// Value of the annotation `dapr.io/control-plane` on the scheduler's pods. Upstream's scheduler is the only service
+/// that reads its trust anchors just once, because its embedded etcd loads them at startup. All other services,
+/// including this project's scheduler (see [`RUST`]), reload the file when it changes.
 const SCHEDULER: &str = "scheduler";
-/// Value of the label that the chart gives to services of this repository.
+/// Value of the label `dapr.io/implementation` that the chart gives to this project's services, as opposed to
+/// upstream's.
 const RUST: &str = "rust";
-/// Flag of a scheduler without embedded etcd.
+/// Flag with which upstream's scheduler runs without its embedded etcd.
 const WITHOUT_ETCD: &str = "--etcd-embed=false";
 
-/// The parsed fields of a pod.
+/// The fields of a Pod object that show which trust anchors it has.
 #[derive(Debug, Clone, Deserialize)]
 pub(super) struct PodObject {
     metadata: Metadata,
@@ -103,14 +106,14 @@ struct Variable {
 /// The trust anchors that a pod read at its start.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Anchors {
-    /// Known from the pod's environment.
+    /// The anchors are known from the sidecar's environment variable.
     Seen(Box<[CertificateId]>),
-    /// The anchors that were published at this time (Unix seconds).
+    /// The anchors are not visible in the pod. They are whichever were published at this start time, in Unix seconds.
     ReadAt(i64),
 }
 
 impl Anchors {
-    /// Whether the processes lack `root` until they restart.
+    /// Whether the pod does not trust `root`, and so needs a restart to do so.
     pub(super) fn lack(&self, root: NewRoot) -> bool {
         match self {
             Self::Seen(anchors) => !anchors.contains(&root.id),
@@ -120,13 +123,15 @@ impl Anchors {
 }
 
 impl PodObject {
-    /// `None` if the processes follow the published anchors, or have ended.
+    /// The anchors that the pod is stuck with until it restarts. `None` if it has no process that reads them only once,
+    /// or if it has terminated.
     pub(super) fn anchors(&self) -> Option<Anchors> {
         let seen = self.sidecar_anchors().map(|pem| Anchors::Seen(CertificateId::all_of(pem.as_bytes())));
         seen.or_else(|| self.scheduler_anchors().filter(|_| !self.has_ended()))
     }
 
-    /// The PEM of a sidecar that has not ended. It is empty if the value comes from another object.
+    /// The PEM in the sidecar's `DAPR_TRUST_ANCHORS`. It is empty if the variable uses `valueFrom`. `None` if no
+    /// container has the variable, or if the pod has terminated.
     pub(super) fn sidecar_anchors(&self) -> Option<&str> {
         let variable =
             self.containers().flat_map(|container| &container.env).flatten().find(|entry| &*entry.name == ANCHORS)?;
@@ -137,7 +142,8 @@ impl PodObject {
         matches!(self.status.phase.as_deref(), Some("Succeeded" | "Failed"))
     }
 
-    /// Uses the earliest start of its running containers.
+    /// For upstream's scheduler with embedded etcd, the anchors as of the earliest start among its running containers.
+    /// `None` for any other pod.
     fn scheduler_anchors(&self) -> Option<Anchors> {
         let annotations = self.metadata.annotations.as_ref()?;
         let is_rust =
@@ -148,7 +154,7 @@ impl PodObject {
         }
         let running =
             self.status.container_statuses.iter().flatten().filter_map(|status| status.state.running.as_ref());
-        // An unreadable time counts as long ago.
+        // A start time that cannot be parsed counts as 1970, so the pod is taken to lack the new root.
         let started = |running: &Running| {
             OffsetDateTime::parse(&running.started_at, &Rfc3339).map_or(0, OffsetDateTime::unix_timestamp)
         };

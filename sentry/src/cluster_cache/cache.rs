@@ -1,4 +1,5 @@
-//! A cache of the objects of one kind.
+//! An in-memory cache of the Kubernetes objects of one kind, which an informer keeps up to date. Only the part of each
+//! object that sentry needs is stored.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -14,7 +15,8 @@ use serde::de::DeserializeOwned;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-/// The cache is outdated after this time without confirmation. A watch without events is confirmed once a minute.
+/// The cache counts as stale if the API server has not confirmed for this long that it is current. A watch without
+/// events gets such a confirmation once a minute.
 const CURRENT_FOR: Duration = Duration::from_secs(150);
 
 type Name = (Box<str>, Box<str>);
@@ -37,7 +39,8 @@ impl<T: Clone + Send + Sync> Cache<T> {
         (Arc::new(Self { objects: RwLock::default(), health }), informer)
     }
 
-    /// Stores the result of `keep` for each object, until `stop`.
+    /// Runs the informer until `stop`. `keep` maps each object to the value that is cached, or to `None` to leave it
+    /// out.
     pub(super) async fn run(
         &self,
         informer: Informer,
@@ -48,6 +51,7 @@ impl<T: Clone + Send + Sync> Cache<T> {
         informer.run(map, |event| self.take(event), stop).await;
     }
 
+    /// Applies an event of the informer to the cache.
     fn take(&self, event: Event<(Key, T)>) {
         match event {
             Event::Apply((key, object)) => {
@@ -64,13 +68,13 @@ impl<T: Clone + Send + Sync> Cache<T> {
         }
     }
 
-    /// `None` if the object does not exist or the cache is outdated.
+    /// Looks up an object. `None` if it is not in the cache, or if the cache is stale.
     pub(super) fn get(&self, namespace: &str, name: &str) -> Option<T> {
         let is_current = self.age().is_some_and(|age| age < CURRENT_FOR);
         is_current.then(|| self.objects.read().get(&(namespace.into(), name.into())).cloned()).flatten()
     }
 
-    /// All objects, even if the cache is outdated. `None` before the first list.
+    /// Calls `read` with an iterator over all objects, even if the cache is stale. `None` before the first list.
     pub(super) fn all<R>(&self, read: impl FnOnce(&mut dyn Iterator<Item = (&Name, &T)>) -> R) -> Option<R> {
         self.health.borrow().is_synced.then(|| read(&mut self.objects.read().iter()))
     }
@@ -88,7 +92,8 @@ impl<T: Clone + Send + Sync> Cache<T> {
 
     /// Waits until [`Cache::is_ready`].
     pub(super) async fn ready(&self) {
-        // The watch holds the sender. If it has ended the cache never becomes ready, and the caller has a deadline.
+        // The informer owns the sender. If it has ended, the cache never becomes ready, so wait forever and leave it to
+        // the caller's deadline.
         if self.health.clone().wait_for(is_ready).await.is_err() {
             std::future::pending::<()>().await;
         }
@@ -103,7 +108,7 @@ pub(super) fn all_pods() -> Collection {
     Collection::new(&ApiResource::erase::<Pod>(&()))
 }
 
-/// `None` if the object cannot be parsed.
+/// Deserializes an object's JSON as `T`; `None` if that fails.
 pub(super) fn read<T: DeserializeOwned>(object: &Object<'_>) -> Option<T> {
     serde_json::from_str(object.json().get()).ok()
 }

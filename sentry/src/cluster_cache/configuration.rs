@@ -1,4 +1,4 @@
-//! The part of a Configuration that sentry reads.
+//! The fields that sentry reads from an app's Configuration: its trust domain, and whether it signs workflow histories.
 
 use serde::Deserialize;
 
@@ -36,7 +36,7 @@ impl ConfigurationObject {
         features.any(|feature| feature.enabled && &*feature.name == "WorkflowHistorySigning")
     }
 
-    /// Empty if the Configuration names none.
+    /// `spec.accessControl.trustDomain`; empty if it is not set.
     pub(super) fn trust_domain(self) -> Box<str> {
         let access = self.spec.and_then(|spec| spec.access_control);
         access.and_then(|access| access.trust_domain).unwrap_or_default()

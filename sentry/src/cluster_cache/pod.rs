@@ -5,7 +5,8 @@ use serde::Deserialize;
 use crate::core::issuance::images::{self, Images};
 use crate::core::issuance::pod_identity::Pod;
 
-/// Longest name in Kubernetes. An annotation may be a thousand times as long.
+/// Max length of a name in Kubernetes, in bytes. The annotations that hold names are not limited to this, and may be a
+/// thousand times as long.
 const LONGEST_NAME: usize = 253;
 
 /// The parsed fields of a pod.
@@ -67,7 +68,7 @@ struct ContainerStatus {
 }
 
 impl PodObject {
-    /// Native sidecars first, then the containers.
+    /// The images of the pod's long-running containers: native sidecars first, then the regular containers.
     fn images(&self) -> Images {
         let Self { spec, status, .. } = self;
         let sidecars =
@@ -110,7 +111,8 @@ impl From<PodObject> for CachedPod {
 }
 
 impl CachedPod {
-    /// Whether its annotations are short enough to be kept.
+    /// Whether the pod may be cached, because none of its three Dapr annotations is longer than a valid name. Other
+    /// pods are fetched from the API server for each request.
     pub(super) fn is_small(&self) -> bool {
         let Annotations { app_id, control_plane, config } = &self.annotations;
         [app_id, control_plane, config].into_iter().flatten().all(|value| value.len() <= LONGEST_NAME)

@@ -1,9 +1,12 @@
-//! The trust bundle. Its X.509 part consists of trust anchors, issuer chain and issuer key. The checks have upstream's
-//! order. An [`X509Bundle`] can always sign, and peers accept its certificates.
+//! The trust bundle: the CA material that sentry signs with. Its X.509 part consists of the trust anchors (root
+//! certificates), the issuer's chain and the issuer's key. Its optional JWT part is the key that signs tokens.
 //!
-//! Everything that signing needs is read when the bundle is loaded. `Debug` does not print the key.
+//! Loading validates the material, with the checks in the same order as upstream's sentry, and parses everything that
+//! signing needs. So an [`X509Bundle`] is known to have a matching key and a chain to one of its anchors. `Debug` does
+//! not print the key.
 //!
-//! This directory also has its stored form, and decides how a replica reconciles that with the one that it uses.
+//! [`snapshot`] has the stored form of the bundle, and [`reconcile`] decides what a replica does if that differs from
+//! the bundle that it uses.
 
 pub mod ca_certificate;
 pub mod certificate_id;
@@ -28,7 +31,8 @@ pub struct Bundle {
     pub jwt: Option<JwtBundle>,
 }
 
-/// The stored X.509 values as they are, including comments.
+/// The X.509 part of a bundle exactly as it is stored: not validated, and including any comments between the PEM
+/// blocks.
 #[derive(Clone, PartialEq, Eq)]
 pub struct StoredX509 {
     /// `ca.crt`: the trust anchors in PEM.
@@ -45,7 +49,7 @@ impl std::fmt::Debug for StoredX509 {
     }
 }
 
-/// The valid X.509 part of a bundle.
+/// The X.509 part of a bundle, parsed and validated.
 pub struct X509Bundle {
     stored: StoredX509,
     anchors: Vec<CaCertificate>,
@@ -74,7 +78,7 @@ impl PartialEq for X509Bundle {
 }
 
 impl X509Bundle {
-    /// Checks the stored material at the time `now`.
+    /// Parses the stored material, and validates it as of `now`, in Unix seconds.
     pub fn load(stored: StoredX509, now: i64) -> Result<Self, BundleError> {
         let anchors = CaCertificate::read_anchors(&stored.anchors)?;
         let chain = read_chain(&stored.chain)?;
@@ -106,6 +110,7 @@ impl X509Bundle {
         &self.stored
     }
 
+    /// The issuer chain, split into the path to its own root and the cross-signed path to an old root.
     pub fn lineage(&self) -> Lineage {
         Lineage::of(&self.stored.anchors, &self.stored.chain).expect("an anchor signs the chain of a valid bundle")
     }
@@ -115,12 +120,12 @@ impl X509Bundle {
         &self.anchors_pem
     }
 
-    /// PEM of the certificates that follow a leaf, without comments and roots.
+    /// PEM of the chain that is sent after each leaf: the issuer and its intermediates, without comments and roots.
     pub fn chain_pem(&self) -> &str {
         &self.chain_pem
     }
 
-    /// DER of the certificates that follow a leaf.
+    /// The certificates of [`Self::chain_pem`] in DER.
     pub fn chain_der(&self) -> impl Iterator<Item = &[u8]> {
         self.chain
             .iter()
@@ -132,18 +137,19 @@ impl X509Bundle {
         &self.key
     }
 
-    /// The issuer's fields that a leaf repeats.
+    /// The issuer's subject and key id, which are copied into each leaf.
     pub fn signer(&self) -> &Signer {
         &self.signer
     }
 
-    /// The last second at which the whole chain above a leaf is valid.
+    /// When the first certificate on the path from the issuer to a root expires, in Unix seconds. If there are several
+    /// paths, the one that lasts longest counts.
     pub fn chain_not_after(&self) -> i64 {
         self.chain_not_after
     }
 
-    /// Whether the path lengths allow the two further CA certificates that a root rotation puts below the issuer.
-    /// Otherwise a new root requires restarts.
+    /// Whether the path length constraints allow two more CA certificates below the issuer. A root rotation needs that
+    /// for the cross-signed new root and the new issuer. Otherwise a new root requires restarts.
     pub fn has_room_for_successor(&self) -> bool {
         let has_room = |certificate: &CaCertificate, below: usize| {
             certificate.path_len.is_none_or(|length| usize::try_from(length).is_ok_and(|length| length >= 2 + below))
@@ -152,12 +158,12 @@ impl X509Bundle {
             && self.roots().all(|anchor| has_room(anchor, self.chain.len()))
     }
 
-    /// Trust anchors that sign the issuer chain.
+    /// Ids of the trust anchors that have signed a certificate of the issuer chain.
     pub fn anchors_of_chain(&self) -> Vec<CertificateId> {
         self.roots().map(|root| CertificateId::of(&root.der)).collect()
     }
 
-    /// Digests of the keys of these anchors.
+    /// Digests of the public keys of the anchors that have signed a certificate of the issuer chain.
     pub fn root_keys(&self) -> Vec<CertificateId> {
         self.roots().map(|root| CertificateId::of(root.key.bits())).collect()
     }
@@ -183,12 +189,13 @@ impl X509Bundle {
         self.chain[0].not_after
     }
 
-    /// End of the anchor of the issuer chain that is valid longest.
+    /// The latest NotAfter among the anchors that sign the issuer chain, in Unix seconds.
     pub fn root_not_after(&self) -> i64 {
         self.roots().map(|anchor| anchor.not_after).max().unwrap_or(i64::MIN)
     }
 }
 
+/// Parses the issuer chain, checks that each certificate is signed by the next one, and drops a trailing root.
 fn read_chain(pem: &[u8]) -> Result<Vec<CaCertificate>, BundleError> {
     let mut chain = CaCertificate::read_all(pem, BundlePart::IssuerChain)?;
     for pair in chain.windows(2) {
@@ -202,7 +209,8 @@ fn read_chain(pem: &[u8]) -> Result<Vec<CaCertificate>, BundleError> {
     Ok(chain)
 }
 
-/// Latest end of the chains from the issuer to a trust anchor that peers accept at `now`.
+/// Finds all paths from the issuer to a trust anchor that peers accept at `now`, and returns the expiry of the one that
+/// lasts longest. Fails if there is no such path.
 fn latest_chain_end(chain: &[CaCertificate], anchors: &[CaCertificate], now: i64) -> Result<i64, BundleError> {
     let mut best = Err(BundleError::UnknownAuthority);
     for (top, certificate) in chain.iter().enumerate() {
@@ -218,7 +226,7 @@ fn latest_chain_end(chain: &[CaCertificate], anchors: &[CaCertificate], now: i64
     best
 }
 
-/// The last second at which all certificates of `chain` and its `anchor` are valid.
+/// Validates the path from `chain` to `anchor` at `now`, and returns the earliest NotAfter on it.
 fn chain_end(chain: &[CaCertificate], anchor: &CaCertificate, now: i64) -> Result<i64, BundleError> {
     for (below, authority) in chain.iter().enumerate() {
         authority.check_authority(below, "intermediate")?;

@@ -1,14 +1,15 @@
-//! Decides when sentry asks an external authority for an issuer, and what it stores of the answer.
+//! Decides when sentry asks an external authority (OpenBao, Vault or cert-manager) for an issuer certificate, and how
+//! the new issuer is stored. A *move* is a root rotation to or from an external root.
 //!
-//! | stored | the answer |
+//! | what is stored | what the new issuer does |
 //! |---|---|
 //! | nothing | becomes the first bundle |
-//! | an issuer below the same root | replaces the issuer, also an expired one; a root rotation goes on |
-//! | an issuer below another root | begins a root rotation, which is called a move |
-//! | an announced issuer below the same root, which waits for pods | replaces that issuer |
+//! | an issuer below the same root | replaces that issuer, even if it has expired; a rotation in progress continues |
+//! | an issuer below another root | begins a move |
+//! | the next issuer of a move that waits for pods to restart, below the same root | replaces that next issuer |
 //!
-//! A move begins only between rotations, so that replicas with different settings cannot keep undoing each other's work.
-//! [`moves`] has the exceptions.
+//! A move begins only while no rotation is in progress, so that replicas with different settings cannot keep undoing
+//! each other's work. [`moves`] has the exceptions.
 
 mod answer;
 pub mod certificate_request;
@@ -25,18 +26,22 @@ use super::rotation::{self, Phase, RENEW, moves};
 use issuer_failure::{Cause, Failure};
 use issuer_record::IssuerRecord;
 
-/// Seconds by which the clocks of the replicas and the API server differ even if all is well.
+/// Min age of a new issuer before it signs, in seconds. Even healthy clocks of the replicas and the API server differ
+/// by this much.
 const LEAST_AGE: i64 = 3;
 
+/// The user's settings for issuers from an external authority.
 #[derive(Debug)]
 pub struct Policy {
     pub roots: PinnedRoots,
-    /// Whether a move may cut off the sidecars that have only the old root.
+    /// Whether a move may proceed even if that breaks the connections of sidecars that trust only the old root.
     pub allows_outage: bool,
 }
 
-/// Whether the stored bundle needs a new issuer. Fails if it needs a move that cannot begin. An empty or invalid bundle
-/// needs none, because [`super::bundle::reconcile`] decides about those.
+/// Whether to ask the authority for an issuer now. That is the case if a renewal is due or was requested, or if the
+/// stored root is not a pinned one. Fails with the reason if a move is needed but has to wait.
+///
+/// Returns false for an empty or invalid bundle, because [`super::bundle::reconcile`] decides about those.
 pub fn needs_issuer(snapshot: &Snapshot, policy: &Policy, now: i64) -> Result<bool, Failure> {
     let Some(lineage) = replaceable(snapshot, now) else { return needs_announced(snapshot, policy, now) };
     if !policy.roots.sign(&lineage) {
@@ -50,11 +55,14 @@ pub fn needs_issuer(snapshot: &Snapshot, policy: &Policy, now: i64) -> Result<bo
     Ok(is_due || is_asked(snapshot) || !has_pinned_root)
 }
 
+/// Whether the user has given the command `renew`, or an earlier request has not yielded an issuer yet.
 fn is_asked(snapshot: &Snapshot) -> bool {
     snapshot.rotation.command.as_deref() == Some(RENEW) || !snapshot.rotation.requested_key.is_empty()
 }
 
-/// A move may wait for pods for longer than its issuer lasts.
+/// Whether the next issuer of a move, which does not sign yet, needs a renewal. A move may wait for pods to restart for
+/// longer than that issuer is valid. While no renewal is due, the wait is reported as a failure, unless the policy
+/// allows an outage.
 fn needs_announced(snapshot: &Snapshot, policy: &Policy, now: i64) -> Result<bool, Failure> {
     match moves::waiting(snapshot).filter(|announced| policy.roots.sign(announced)) {
         Some(_) if is_asked(snapshot) || moves::announced_renewal(snapshot).is_none_or(|it| it.due <= now) => Ok(true),
@@ -65,7 +73,8 @@ fn needs_announced(snapshot: &Snapshot, policy: &Policy, now: i64) -> Result<boo
     }
 }
 
-/// The lineage of a valid or expired bundle, unless its successor is announced already.
+/// The stored issuer with its root, if a new issuer may replace it. That holds for an expired bundle, and for a valid
+/// one unless a rotation is in the phase Announce.
 fn replaceable(snapshot: &Snapshot, now: i64) -> Option<Lineage> {
     let lineage = snapshot.lineage()?;
     match X509Bundle::load(snapshot.x509(), now) {
@@ -75,6 +84,8 @@ fn replaceable(snapshot: &Snapshot, now: i64) -> Option<Lineage> {
     }
 }
 
+/// Fails if a move cannot begin now: another rotation is in progress, or the issuer has expired and the policy allows
+/// no outage.
 fn check_move(snapshot: &Snapshot, policy: &Policy, now: i64) -> Result<(), Failure> {
     match X509Bundle::load(snapshot.x509(), now) {
         Ok(_) if rotation::phase(snapshot).is_some() && moves::given_way(snapshot, now).is_none() => Err(Failure::new(
@@ -86,8 +97,11 @@ fn check_move(snapshot: &Snapshot, policy: &Policy, now: i64) -> Result<(), Fail
     }
 }
 
-/// The latest NotBefore of an issuer that may sign now, because a peer whose clock is behind would refuse a later one.
-/// The wait for that takes at most a tenth of the time that the stored issuer has left.
+/// The latest NotBefore that a new issuer may have in order to sign now, because a peer whose clock is behind would
+/// refuse a later one.
+///
+/// This is normally `now - skew`. If the stored issuer expires soon, the margin shrinks to a tenth of its remaining
+/// lifetime, but never below `LEAST_AGE`.
 pub fn valid_since(snapshot: &Snapshot, skew: i64, now: i64) -> i64 {
     let left = snapshot.lineage().map_or(0, |lineage| lineage.end().saturating_sub(now));
     now - skew.min(left / 10).max(LEAST_AGE)
@@ -98,17 +112,19 @@ pub fn valid_since(snapshot: &Snapshot, skew: i64, now: i64) -> i64 {
 pub enum Adoption {
     /// Store this snapshot, in which the new issuer signs.
     Replace(Box<Snapshot>),
-    /// The same, below the root that a rotation was to retire.
+    /// Store this snapshot, which reverses the rotation in progress. The new issuer is below the old root, and signs at
+    /// once.
     Return(Box<Snapshot>),
-    /// Store this snapshot, in which the new issuer is the announced one.
+    /// Store this snapshot, in which the new issuer replaces the next issuer of a waiting move. It does not sign yet.
     Announced(Box<Snapshot>),
-    /// Begin a rotation from this snapshot and its bundle.
+    /// Begin a rotation to the new issuer's root, starting from this snapshot and its old bundle.
     Move(Box<(Snapshot, X509Bundle)>),
     /// The bundle has changed since the request, and must stay as it is.
     Discard,
 }
 
-/// `new`: the result of [`PinnedRoots::read_answer`].
+/// Decides how the issuer `new`, which is the result of [`PinnedRoots::read_answer`], goes into the stored bundle.
+/// Fails if that needs a move that cannot begin now.
 pub fn adopt(snapshot: &Snapshot, new: &X509Bundle, policy: &Policy, now: i64) -> Result<Adoption, Failure> {
     let stored = new.stored().clone();
     let mut next = Snapshot { chain: stored.chain, key: stored.key, ..snapshot.clone() };
@@ -136,6 +152,6 @@ pub fn adopt(snapshot: &Snapshot, new: &X509Bundle, policy: &Policy, now: i64) -
     if let Ok(old) = X509Bundle::load(from.x509(), now) {
         return Ok(Adoption::Move(Box::new((from, old))));
     }
-    // Nobody can use the expired issuer any more, so there is nothing to wait for.
+    // The old issuer has expired and is of no use to anybody, so switch at once, without a rotation.
     Ok(Adoption::Replace(Box::new(rotation::ended_keeping(&next, &old.root_ids()))))
 }

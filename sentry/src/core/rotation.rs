@@ -1,26 +1,15 @@
-//! Replaces the root without restarts. Decides the next write from what is stored, the time, and the trust anchors of
-//! the pods.
+//! The state machine that replaces the root certificate while applications keep running. It decides the next write from
+//! the stored state, the time, and the trust anchors that the pods have.
 //!
-//! | phase | anchors | signs | ends when |
-//! |---|---|---|---|
-//! | none | old | old issuer | a command is given, or the CA ends soon |
-//! | announce | new, old | old issuer | both anchors have reached all replicas and services; without a bridge, also all pods |
-//! | sign | new, old | new issuer; its chain also leads to the old anchor | the old CA has ended; if a command began the rotation, already when all certificates of the old issuer have ended and no pod has only the old anchor |
+//! A rotation begins on the user's command, or when the CA expires soon. In the phase *Announce*, the new root is
+//! published beside the old one while the old issuer still signs. This lasts until the new root has had time to reach
+//! all replicas and services. In the phase *Sign*, the new issuer signs. This lasts until the old CA expires, but a
+//! rotation that the user began ends as soon as all leaves of the old issuer have expired and all pods trust the new
+//! root.
 //!
-//! A bridge is a cross-signed certificate, by which the new issuer's chain also leads to the old anchor.
-//!
-//! A rotation that nobody asked for takes nothing away. Another cluster or a proxy may have a copy of the old anchor, and
-//! daprd verifies the history of a signed workflow against its anchors for as long as it is stored. So the old anchor
-//! stays as a former root, which only the command `retire` removes.
-//!
-//! A move to or from an external authority is a rotation that counts as begun by a command. [`moves`] decides what
-//! happens if the settings change during one.
-//!
-//! Workloads that have only the old anchor can verify every leaf until the last step: the chain continues from the new
-//! issuer through the new root, signed by the old issuer, to the old anchor. Each step is one conditional write of the
-//! Secret. So a crash leaves either the old or the new phase, and if two replicas write, one fails. The state contains
-//! a digest of its bundle: if somebody else replaces the bundle, the rotation ends and the new bundle stays. Upstream's
-//! sentry ignores the state and accepts the bundle of every phase.
+//! A *bridge* is a copy of the new root, cross-signed by the old issuer, through which pods that trust only the old
+//! root accept the new issuer. Without one, Announce also waits until all pods trust the new root. A *move* is a
+//! rotation to or from an external authority's root, and counts as begun by the user; see also [`moves`].
 
 mod decision;
 pub mod held_roots;
@@ -39,11 +28,13 @@ use super::bundle::{StoredX509, X509Bundle};
 use super::external::issuer_record::IssuerRecord;
 use state::{Course, State, former_roots, without_rotation};
 
-/// How long before the end of the old CA pods with only its anchor are reported.
+/// Warnings about pods that trust only the old root begin this many seconds before those pods stop working.
 const WARN_SECS: i64 = 14 * 24 * 3600;
-/// A short-lived CA is replaced when this fraction of its lifetime remains.
+/// An automatic rotation begins no earlier than in the last `1 / LIFE_PART` of the issuer's lifetime. This matters for
+/// short-lived CAs.
 const LIFE_PART: i64 = 3;
-/// A wait for pods ends at most this long before the old issuer, in case sentry is down at that moment.
+/// A rotation without a bridge stops waiting for pods this many seconds before the old issuer expires, in case sentry
+/// is down at that moment. The margin is at most a tenth of the issuer's remaining time.
 const LAST_SECS: i64 = 24 * 3600;
 
 impl Plan {
@@ -53,7 +44,12 @@ impl Plan {
     }
 }
 
-/// Returns the state and the next action. `count` returns how many pods do not trust a root.
+/// Returns the state of the rotation and its next step. `count` returns how many pods do not trust the new root.
+///
+/// Each step is one conditional write of the Secret. So a crash leaves either the old or the new phase, and if two
+/// replicas write, one fails. The stored state contains a digest of its bundle: if somebody else replaces the bundle,
+/// the rotation ends and their bundle stays. Upstream's sentry ignores the state, and accepts the bundle of every
+/// phase.
 pub fn plan(view: View<'_>, count: impl Fn(NewRoot) -> PodCount) -> Plan {
     if view.snapshot.rotation.state.is_empty() {
         return plan_start(view);
@@ -78,6 +74,7 @@ pub fn plan(view: View<'_>, count: impl Fn(NewRoot) -> PodCount) -> Plan {
     }
 }
 
+/// The plan while no rotation is in progress: handles the user's command, or decides whether to begin a rotation.
 fn plan_start(view: View<'_>) -> Plan {
     let bundle = view.bundle;
     let life = bundle.issuer_not_after() - bundle.issuer_not_before();
@@ -94,7 +91,8 @@ fn plan_start(view: View<'_>) -> Plan {
         Some("cancel") => (refuse(view, "no rotation is in progress"), None),
         Some("retire") => (retire_former_roots(view), None),
         Some(_) => (refuse(view, "allowed are start, cancel and retire"), None),
-        // During a rollout, another replica may have got the issuer with newer settings.
+        // The issuer is from an external authority. Even if this replica names none, it waits for `settle` before it
+        // moves to its own root: during a rollout, a replica with newer settings may have obtained that issuer.
         None if renewal
             .is_some_and(|it| view.settings.is_external || view.now < it.obtained + view.settings.settle) =>
         {
@@ -109,15 +107,17 @@ fn plan_start(view: View<'_>) -> Plan {
     Plan { blocked, ..Plan::without_rotation(step) }
 }
 
+/// The step that rejects the user's command and removes it from the store.
 fn refuse(view: View<'_>, why: &'static str) -> Step {
     let mut next = view.snapshot.clone();
     next.rotation.command = None;
     Step::Write(Box::new(next), Change::Refused(why))
 }
 
+/// Handles the command `retire` outside a rotation: removes the old roots that finished rotations have kept.
 fn retire_former_roots(view: View<'_>) -> Step {
     let (mut former, in_use) = (former_roots(view.snapshot), view.bundle.anchors_of_chain());
-    // Somebody may have restored an old CA.
+    // Keep a former root that is in use again, because somebody has restored an old CA.
     former.retain(|root| !in_use.contains(root));
     if former.is_empty() && removed_roots::are_all_retired(view.snapshot) {
         return refuse(view, "no rotation is in progress, and none has kept a root");
@@ -128,6 +128,7 @@ fn retire_former_roots(view: View<'_>) -> Step {
     Step::Write(Box::new(next), Change::FormerRetired)
 }
 
+/// Aborts a rotation in the phase Announce, and removes the new root unless it was a trust anchor before.
 fn withdraw(view: View<'_>, state: &State, change: Change) -> Step {
     let mut next = without_rotation(view.snapshot);
     if !state.was_trusted {
@@ -153,7 +154,8 @@ fn step_of_announce(view: View<'_>, state: &State, old_anchor_pods: PodCount) ->
             return withdraw(view, state, Change::TakenBack);
         }
         let lacks_pods = old_anchor_pods != PodCount::Known(0) && view.now < state.served_until(view.settings);
-        // The authority has failed during the wait, so its issuer may expire before the present one.
+        // The next issuer is overdue for renewal and expires before the present one, because its authority has failed
+        // during the wait. Switching to it would shorten the CA's life.
         let is_stale =
             moves::announced_renewal(view.snapshot).is_some_and(|it| it.due < view.now && it.end < state.old_until);
         if state.waits_since.is_some() && (lacks_pods || is_stale) {
@@ -172,6 +174,12 @@ fn step_of_announce(view: View<'_>, state: &State, old_anchor_pods: PodCount) ->
     Step::Write(Box::new(next), if cuts_off { Change::SigningUnbridged } else { Change::Signing })
 }
 
+/// Decides whether the phase Sign ends, and whether the old root is then removed.
+///
+/// An automatic rotation removes nothing. It lasts until the old CA expires, because another cluster or a proxy may
+/// have a copy of the old root. Afterwards that root stays among the anchors as a *former root*, because daprd verifies
+/// a signed workflow's history against its anchors for as long as the workflow is stored. A rotation that the user
+/// began also keeps the root if apps may sign histories. Only the command `retire` removes a former root.
 fn step_of_sign(view: View<'_>, state: &State, old_anchor_pods: PodCount) -> Step {
     let command = view.command();
     match command {
@@ -185,7 +193,7 @@ fn step_of_sign(view: View<'_>, state: &State, old_anchor_pods: PodCount) -> Ste
     let leaves_are_gone = view.now > state.leaves_until || has_returned;
     let is_done = leaves_are_gone && old_anchor_pods == PodCount::Known(0);
     let is_automatic = state.is_automatic(view.settings);
-    // A move to an external authority waits for the end of this rotation.
+    // An automatic rotation runs until the old CA expires, unless a move to an external authority is waiting for it.
     let waits_for_expiry = is_automatic && !view.settings.is_external;
     if (waits_for_expiry || !is_done) && command.is_none() && view.now <= state.old_until {
         return moves::step_towards_next(view, state);
@@ -206,24 +214,25 @@ fn step_of_sign(view: View<'_>, state: &State, old_anchor_pods: PodCount) -> Ste
     Step::Write(Box::new(next), change)
 }
 
-/// A new CA. If possible, its root is also signed by the old issuer.
+/// The new CA of a rotation, in PEM. If possible, its chain includes a bridge to the old root.
 #[derive(Clone)]
 pub struct Successor {
     pub root: Vec<u8>,
-    /// The new issuer and its intermediates, the new root signed by the old issuer, and the old issuer's chain.
+    /// The new issuer and its intermediates. With a bridge, they are followed by the new root as signed by the old
+    /// issuer, and by the old issuer's chain.
     pub chain: Vec<u8>,
     pub key: Vec<u8>,
 }
 
 impl From<StoredX509> for Successor {
-    /// Without a bridge to the old root.
+    /// Takes the new CA as it is, without a bridge to the old root.
     fn from(stored: StoredX509) -> Self {
         Self { root: stored.anchors, chain: stored.chain, key: stored.key }
     }
 }
 
-/// The snapshot that starts a rotation from `old`, which is the bundle of `snapshot`, to `successor`. If that is from an
-/// external authority, the snapshot must have its record.
+/// Returns the snapshot that begins the phase Announce of a rotation to `successor`. `old` is the bundle of `snapshot`.
+/// If the successor is from an external authority, the snapshot's [`IssuerRecord`] must already list it.
 pub fn announce(snapshot: &Snapshot, old: &X509Bundle, successor: &Successor, trigger: Trigger, now: i64) -> Snapshot {
     let root = CertificateId::all_of(&successor.root).first().copied().unwrap_or_default();
     let mut next = without_rotation(snapshot);
@@ -252,28 +261,32 @@ pub fn announce(snapshot: &Snapshot, old: &X509Bundle, successor: &Successor, tr
     next
 }
 
-/// The anchors with `root` as the first, whose end `dapr mtls expiry` prints.
+/// Returns the PEM `anchors` with `root` added or moved to the front. The order matters because `dapr mtls expiry`
+/// prints the expiry of the first anchor.
 pub fn with_root(anchors: &[u8], root: &[u8]) -> Vec<u8> {
     let anchors = CaCertificate::read_all(anchors, BundlePart::Anchors).unwrap_or_default();
     let anchors: String = anchors.iter().map(CaCertificate::pem).collect();
     [root, &pem_without(anchors.as_bytes(), &CertificateId::all_of(root))].concat()
 }
 
-/// `None` if no rotation is in progress.
+/// The phase of the stored rotation; `None` if no rotation is in progress.
 pub fn phase(snapshot: &Snapshot) -> Option<Phase> {
     State::of(snapshot).map(|state| state.phase)
 }
 
-/// The last second at which pods with only the old anchor accept new certificates. `None` in a phase Announce that
-/// waits for no pods, because the new root may not have reached every injector, and may be withdrawn.
+/// The last second at which pods that trust only the old root accept new certificates, for the annotation by which the
+/// operator evicts them.
+///
+/// `None` without a rotation. Also `None` in the phase Announce, unless that phase waits for pods to restart: the new
+/// root may not have reached every injector yet, and may still be withdrawn.
 pub fn old_root_end(snapshot: &Snapshot) -> Option<i64> {
-    // After a return, no pod needs the root that ends.
+    // If a rotation was reversed, every pod has the root that stays, so none needs to restart.
     let state = State::of(snapshot).filter(|state| state.course != Some(Course::Return))?;
     (state.phase == Phase::Sign || state.waits_since.is_some()).then(|| state.latest_end())
 }
 
-/// Lets the rotation of `before` go on with `renewed`, which has another issuer below the same root. A successor that
-/// was only announced is given up, because the issuer that bridged to it is gone.
+/// Carries the rotation of `before` over to `renewed`, which has a new issuer below the same root. A rotation in the
+/// phase Sign continues. One in the phase Announce is dropped, because the issuer that signed its bridge is gone.
 pub fn carried_over(before: &Snapshot, renewed: Snapshot) -> Snapshot {
     let mut next = without_rotation(&renewed);
     next.rotation.command = renewed.rotation.command;

@@ -1,4 +1,4 @@
-//! What sentry needs of an external authority.
+//! The interface to an external authority, such as OpenBao or cert-manager, that signs sentry's issuer certificate.
 
 use crate::core::external::issuer_failure::Failure;
 use crate::core::keys::PublicKey;
@@ -6,26 +6,32 @@ use crate::core::keys::PublicKey;
 /// A certificate authority outside of sentry.
 #[tonic::async_trait]
 pub trait Authority: Send + Sync {
-    /// Has a CA certificate signed. Until a call returns a chain, the next one has a request for the same key, unless the
-    /// user asks for a renewal. A failure must contain no secret.
+    /// Asks the authority to sign a CA certificate.
+    ///
+    /// Retries use the same key until sentry has stored an issuer, unless the user gives the command `renew`. So an
+    /// implementation may resume an earlier request. A failure's message must contain no secret, because it appears in
+    /// logs and Events.
     async fn sign(&self, request: &Request) -> Result<Answer, Failure>;
 }
 
 #[derive(Debug)]
 pub enum Answer {
-    /// The PEM of the certificate, and of those above it.
+    /// The PEM of the signed certificate, and of the CAs above it.
     Chain(String),
-    /// The certificate begins after [`Request::valid_since`]. The authority keeps it for a later call.
+    /// The certificate is signed, but its NotBefore is `by_secs` seconds after [`Request::valid_since`], so it must not
+    /// be used yet. The authority keeps it for a later call.
     TooFresh { chain: String, by_secs: i64 },
 }
 
 #[derive(Debug)]
 pub struct Request {
-    /// In PEM.
+    /// The certificate signing request in PEM.
     pub csr: String,
     pub key: PublicKey,
-    /// When the certificate should have begun, so that peers whose clocks are behind accept it.
+    /// The latest acceptable NotBefore, in Unix seconds. It lies in the past, so that peers whose clocks are behind
+    /// accept the certificate.
     pub valid_since: i64,
-    /// As the user wrote it, because a policy may compare the text.
+    /// The requested lifetime, such as `2160h`. It is spelled as the user wrote it, because a policy may compare the
+    /// text.
     pub lifetime: String,
 }

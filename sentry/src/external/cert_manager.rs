@@ -1,7 +1,8 @@
-//! cert-manager: has the issuer signed through a CertificateRequest, which sentry never approves itself.
+//! Gets sentry's issuer certificate from cert-manager, through a CertificateRequest that sentry never approves itself.
 //!
-//! The request has a fixed name, so there is at most one. It stays while it is open or denied, and is deleted once it has
-//! been answered or has failed. Its spec cannot change, so a request for another key or other settings is replaced.
+//! The request has a fixed name, so there is at most one. It stays while it is pending or denied, and is deleted once
+//! its certificate is usable or it has failed. Its spec is immutable, so if the key or the settings have changed, the
+//! request is deleted and created again.
 
 use std::time::Duration;
 
@@ -20,11 +21,12 @@ use crate::core::external::certificate_request::{Progress, progress};
 use crate::core::external::issuer_failure::{Cause, Failure};
 use crate::crypto::sha256;
 
-/// Name of the request. Sentry's role in the chart has it too.
+/// Name of the CertificateRequest. It must match `resourceNames` in sentry's RBAC rules in the chart.
 const NAME: &str = "dapr-sentry-issuer";
-/// Annotation with a digest of the key and the settings. The spec does not tell, because each CSR has another signature.
+/// Annotation with a digest of the key and the settings, which shows whether an existing request is still the right
+/// one. Comparing the specs would not work, because each CSR has a different signature, even for the same key.
 const DIGEST: &str = "dapr.io/request-digest";
-/// How long one attempt waits for an open request.
+/// How long one attempt waits for a pending request to be approved and signed.
 const ISSUANCE_TIMEOUT: Duration = Duration::from_secs(15);
 const POLL: Duration = Duration::from_secs(1);
 
@@ -40,6 +42,7 @@ impl CertManager {
         Self { requests: Api::namespaced_with(client, namespace, &resource), resource, issuer }
     }
 
+    /// Builds the CertificateRequest that should exist for `request`.
     fn wanted(&self, request: &Request) -> DynamicObject {
         let IssuerRef { name, kind, group } = &self.issuer;
         let mut spec = json!({
@@ -55,7 +58,8 @@ impl CertManager {
         wanted
     }
 
-    /// Returns the status of the request, which is created if it does not exist.
+    /// Returns the status of the CertificateRequest. If it is missing or differs from `wanted`, it is created anew, and
+    /// the status is `null`.
     async fn status(&self, wanted: &DynamicObject) -> Result<Value, Failure> {
         let digest = |object: &DynamicObject| object.metadata.annotations.as_ref()?.get(DIGEST).cloned();
         match self.requests.get_opt(NAME).await.map_err(failed("get"))? {
@@ -83,7 +87,8 @@ impl Authority for CertManager {
         loop {
             let open = match progress(&self.status(&wanted).await?) {
                 Progress::Issued(chain) => {
-                    // cert-manager does not date certificates back.
+                    // cert-manager does not backdate NotBefore, so peers with slow clocks may not accept the
+                    // certificate yet.
                     let issuer = CaCertificate::read_all(chain.as_bytes(), BundlePart::IssuerChain).ok();
                     let valid_from = issuer.and_then(|chain| Some(chain.first()?.not_before)).unwrap_or_default();
                     if valid_from > request.valid_since {

@@ -1,4 +1,5 @@
-//! The checked flags of an external authority.
+//! Validates the flags that configure an external authority (OpenBao, Vault or cert-manager) for sentry's issuer
+//! certificate.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -9,14 +10,15 @@ use literals::duration::GoDuration;
 use crate::args::{CertManagerArgs, ExternalArgs, OpenBaoArgs};
 use crate::core::external::{PinnedRoots, Policy};
 
-/// An issuer signs nothing in its last two minutes, and is renewed after a third of its life.
+/// Min value of `--external-issuer-lifetime`. An issuer is renewed after a third of its lifetime, and that must happen
+/// before its last two minutes, in which it signs nothing.
 const LEAST_LIFETIME: Duration = Duration::from_mins(5);
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ExternalError {
     #[error("{flag} is {found:?}, allowed is {allowed}")]
     Value { flag: &'static str, found: String, allowed: &'static str },
-    /// It may contain a password, so it is not shown.
+    /// The address is invalid. The message does not repeat it, because it may contain a password.
     #[error("--openbao-address is invalid, allowed is an https or http URL without user, password and query")]
     Address,
     #[error("--external-trust-anchors must be the PEM of the external root: {0}")]
@@ -41,7 +43,7 @@ pub enum Provider {
     CertManager(IssuerRef),
 }
 
-/// An issuer of cert-manager.
+/// Refers to the cert-manager issuer, such as an Issuer or a ClusterIssuer, that signs sentry's issuer certificate.
 #[derive(Debug, Clone)]
 pub struct IssuerRef {
     pub name: String,
@@ -51,9 +53,9 @@ pub struct IssuerRef {
 
 #[derive(Debug, Clone)]
 pub struct OpenBaoConfig {
-    /// Without a slash at its end.
+    /// URL of the server, without a trailing slash.
     pub address: String,
-    /// `None` uses the system's roots.
+    /// PEM of the CAs that verify the server's TLS certificate; `None` uses the system's roots.
     pub ca: Option<String>,
     pub namespace: Option<HeaderValue>,
     pub auth_mount: String,
@@ -65,7 +67,8 @@ pub struct OpenBaoConfig {
 }
 
 impl ExternalArgs {
-    /// `None` if no authority is named. `settle`: seconds for which a new root is announced.
+    /// Validates the flags; returns `None` if they configure no authority. `settle` is `--root-rotation-settle` in
+    /// seconds: how long a new root is published before its issuer signs.
     pub fn into_config(self, settle: i64) -> Result<Option<ExternalConfig>, ExternalError> {
         let CertManagerArgs { name, kind, group } = self.cert_manager;
         let provider = match (self.openbao.into_config()?, name.is_empty()) {
@@ -77,7 +80,8 @@ impl ExternalArgs {
         };
         let roots = PinnedRoots::parse(&self.external_trust_anchors);
         let roots = roots.map_err(|error| ExternalError::Anchors(error.to_string()))?;
-        // The first issuer of a move must not be due before it signs.
+        // An issuer is renewed after a third of its lifetime. That must not come up while its new root is still being
+        // announced, before the issuer has begun to sign.
         let least = LEAST_LIFETIME.max(Duration::from_secs(3 * settle.unsigned_abs()));
         let lifetime_text = self.external_issuer_lifetime;
         let lifetime = lifetime_text.parse().ok().and_then(GoDuration::to_std).filter(|lifetime| *lifetime >= least);
@@ -115,7 +119,8 @@ impl OpenBaoArgs {
     }
 }
 
-/// A path that can be part of a URL as it is, without slashes at its ends.
+/// Validates a mount path or namespace, so that it can go into a URL without escaping. Returns it without leading and
+/// trailing slashes.
 fn path(flag: &'static str, found: &str) -> Result<String, ExternalError> {
     let is_name = |name: &str| {
         !["", ".", ".."].contains(&name)

@@ -1,7 +1,8 @@
-//! OpenBao or Vault: logs in with the token of sentry's service account, and has the PKI engine sign the issuer.
+//! Gets sentry's issuer certificate from OpenBao or Vault: logs in with the token of sentry's service account, and asks
+//! the PKI engine to sign.
 //!
-//! It logs in for each request, so no token is kept. Redirects are not followed, because they would take a token to
-//! another server.
+//! Sentry logs in again for each request, so it keeps no session token. Redirects are not followed, because they would
+//! send a token to another server.
 
 use std::time::Duration;
 
@@ -26,11 +27,12 @@ pub struct OpenBao {
     client: https::Client<Full<Bytes>>,
 }
 
-/// The tokens of one request. Neither may get into a message, even if the server repeats it.
+/// The secrets of one request: the service account token and OpenBao's session token. Both are redacted from errors and
+/// logs, in case the server echoes them.
 #[derive(Clone, Copy)]
 struct Tokens<'a> {
     account: &'a str,
-    /// `None` before the login.
+    /// The token that the login returned; `None` before the login.
     session: Option<&'a str>,
 }
 
@@ -40,7 +42,8 @@ impl OpenBao {
         Ok(Self { client: client.map_err(|why| format!("--openbao-ca: {why}"))?, config, skew })
     }
 
-    /// All are strings, because a policy compares them with what `bao write` would send.
+    /// The body of the `sign-intermediate` request. All values are strings, as `bao write` would send them, because the
+    /// user's policy compares them in that form.
     fn parameters(&self, request: &Request) -> Value {
         let mut parameters = json!({
             "csr": request.csr,
@@ -69,7 +72,7 @@ impl OpenBao {
         Err(failure(if is_refusal { Cause::Refused } else { Cause::Unavailable }, text.collect::<Vec<_>>().join(": ")))
     }
 
-    /// The answer is `null` if it is no JSON.
+    /// Sends one POST request, and returns the status and the JSON body. The body is `null` if it is not JSON.
     async fn exchange(&self, url: &str, body: &Value, token: Option<&str>) -> Result<(StatusCode, Value), BoxError> {
         let mut request = http::Request::post(url).header(header::CONTENT_TYPE, "application/json");
         if let Some(namespace) = &self.config.namespace {
@@ -90,7 +93,7 @@ impl OpenBao {
 impl Authority for OpenBao {
     async fn sign(&self, request: &Request) -> Result<Answer, Failure> {
         let OpenBaoConfig { token_file, role, auth_mount, pki_mount, address, .. } = &self.config;
-        // The kubelet replaces the file before its token expires.
+        // Read the file each time, because the kubelet replaces it before its token expires.
         let account = tokio::fs::read_to_string(token_file).await;
         let account =
             account.map_err(|error| Failure::new(Cause::Failed, format!("{}: {error}", token_file.display())))?;
@@ -111,6 +114,7 @@ impl Authority for OpenBao {
 }
 
 impl Tokens<'_> {
+    /// Redacts both tokens from `text`.
     fn hidden_in(self, text: String) -> String {
         let tokens = [Some(self.account), self.session].into_iter().flatten().filter(|token| !token.is_empty());
         tokens.fold(text, |text, token| text.replace(token, "…"))

@@ -1,4 +1,7 @@
-//! The Event and the log line for the result of an attempt.
+//! Reports the result of a request to the external authority, as a Kubernetes Event and a log line.
+//!
+//! A *move* is a root rotation to the authority's root. A *bridge* is a copy of that root, cross-signed by the old
+//! issuer, through which pods that trust only the old root accept the new issuer.
 
 use runtime::events::Severity;
 
@@ -8,17 +11,22 @@ use crate::core::external::issuer_record::IssuerRecord;
 use crate::core::issuance::validity::date;
 use crate::events::Events;
 
-/// What a stored answer has changed.
+/// What storing a new issuer from the authority has changed. In the normal case, `Issuer`, it signs at once.
 #[derive(Debug, Clone)]
 pub enum Stored {
     Issuer,
+    /// A move with a bridge has begun.
     BridgedMove,
+    /// A move without a bridge has begun. It does not wait for pods, because the user allows an outage.
     UnbridgedMove,
-    /// With the reason why sidecars would refuse a bridge.
+    /// A move without a bridge has begun, and waits until all pods have restarted. `why` says why sidecars would refuse
+    /// a bridge.
     WaitingMove {
         why: String,
     },
+    /// The next issuer of a waiting move was renewed. It does not sign yet.
     AnnouncedIssuer,
+    /// A move was reversed, and an issuer below the former root signs again.
     Return,
 }
 

@@ -1,5 +1,5 @@
-//! Verifies a server as rustls does, but trusts no chain with a key that is known to be stolen. A root
-//! store cannot express that for an intermediate authority.
+//! Verifies a server's certificate as rustls does, but rejects chains through an intermediate CA whose key is known to
+//! be stolen. Removing certificates from a root store cannot distrust an intermediate.
 
 use aws_lc_rs::digest::{SHA256, digest};
 use identity::tls::provider;
@@ -34,7 +34,8 @@ impl Verifier<'_> {
         Self { roots, stolen_keys: STOLEN_KEYS }
     }
 
-    /// False also if the key cannot be read.
+    /// Whether this intermediate may be part of a chain. False if its key is stolen, or if the certificate cannot be
+    /// parsed.
     fn may_sign(&self, authority: &CertificateDer<'_>) -> bool {
         X509Certificate::from_der(authority).is_ok_and(|(_, authority)| {
             !self.stolen_keys.contains(&hex::encode(digest(&SHA256, authority.public_key().raw)).as_str())
@@ -42,9 +43,10 @@ impl Verifier<'_> {
     }
 }
 
-/// `openssl req -x509` makes a CA by default, and programs in Go accept that from a server.
+/// Replaces the error for a server certificate with `CA:TRUE` by one that says how to fix it. Users run into this
+/// because `openssl req -x509` sets that flag by default, and Go programs accept it from a server.
 fn explained(error: Error) -> Error {
-    // rustls has no variant for it, and wraps the error of webpki.
+    // Match on the text, because rustls has no variant for this error and only wraps that of webpki.
     if !error.to_string().contains("CaUsedAsEndEntity") {
         return error;
     }

@@ -1,4 +1,5 @@
-//! Metrics that show how old the data of sentry is, computed at each scrape. Unknown ages are omitted.
+//! Metrics for the age of sentry's trust bundle, key set and caches, and for the offset of its clock from the API
+//! server's. They are computed at each scrape, and unknown values are omitted.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
@@ -12,7 +13,7 @@ use prometheus_client::metrics::gauge::ConstGauge;
 use crate::clock::ApiClock;
 use crate::cluster_cache::ClusterCache;
 
-/// Clones share the data.
+/// The collector of these metrics. Clones share the same data.
 #[derive(Debug, Clone, Default)]
 pub struct Freshness(Arc<Sources>);
 
@@ -25,18 +26,18 @@ struct Sources {
 }
 
 impl Freshness {
-    /// The stored trust bundle was read and is valid.
+    /// Records that the stored trust bundle was just read and is valid.
     pub fn bundle_was_read(&self) {
         *self.0.bundle_read.lock() = Some(Instant::now());
     }
 
-    /// The key set of the `jwks` validator was read and is valid.
+    /// Records that the key set of the `jwks` validator was just read and is valid.
     pub fn jwks_was_read(&self) {
         *self.0.jwks_read.lock() = Some(Instant::now());
     }
 
     pub fn set_clock(&self, clock: ApiClock) {
-        // A process has one clock and one cache.
+        // A process has only one clock and one cache, so these setters can ignore a second call.
         let _second = self.0.api_clock.set(clock);
     }
 

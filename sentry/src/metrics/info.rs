@@ -11,13 +11,14 @@ use prometheus_client::metrics::gauge::ConstGauge;
 use crate::core::bundle::X509Bundle;
 use crate::core::bundle::certificate_id::CertificateId;
 
-/// Clones share the data.
+/// The collector of `dapr_sentry_authority_info` and `dapr_sentry_build_info`. Clones share the same data.
 #[derive(Debug, Clone, Default)]
 pub struct Info {
     authority: Arc<Mutex<Option<Authority>>>,
 }
 
-/// The certificates that sign. Replicas with different ones do not trust each other's.
+/// Fingerprints of the issuer and the root that this replica signs with. They reveal replicas with different CAs, whose
+/// certificates may not trust each other.
 #[derive(Debug, Clone, Copy)]
 struct Authority {
     issuer: CertificateId,

@@ -1,4 +1,5 @@
-//! Metrics of the issuer from an external authority. They are absent unless an authority is named.
+//! Metrics for the renewal of the issuer by an external authority, such as OpenBao. They are absent unless an authority
+//! is configured.
 
 use std::sync::Arc;
 
@@ -12,7 +13,7 @@ use crate::clock::unix_now;
 use crate::core::external::issuer_failure::Cause;
 use crate::core::external::issuer_record::Renewal;
 
-/// Clones share the data.
+/// The collector of the renewal metrics. Clones share the same data.
 #[derive(Debug, Clone, Default)]
 pub struct RenewalMetrics(Arc<Mutex<Option<Shown>>>);
 
@@ -23,7 +24,8 @@ struct Shown {
 }
 
 impl RenewalMetrics {
-    /// `renewal`: `None` while the issuer is not from the authority.
+    /// Sets the values to export. `renewal` is the schedule of the current issuer, or `None` while that is not from the
+    /// authority. `problem` is why sentry gets no new issuer, if it does not.
     pub fn show(&self, renewal: Option<Renewal>, problem: Option<Cause>) {
         *self.0.lock() = Some(Shown { renewal, problem });
     }

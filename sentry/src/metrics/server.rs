@@ -9,7 +9,7 @@ use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
 use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 
-/// Empty until the server starts.
+/// The collector of these metrics. It exports nothing until `show` has given it the counters of the started server.
 #[derive(Debug, Clone, Default)]
 pub(super) struct ServerMetrics(Arc<OnceLock<Server>>);
 

@@ -1,4 +1,4 @@
-//! The Events and log lines of a rotation.
+//! The Kubernetes Events and log lines that report the steps of a root rotation, and that warn when the user must act.
 
 use runtime::events::Severity;
 
@@ -12,23 +12,27 @@ const LEAVING: &str = "no external authority is named any more, so sentry moves 
     applications must restart. If that is a mistake, restore the values dapr_sentry.externalIssuer, which undoes the move";
 
 pub(super) struct Reporter<'a> {
-    /// `None` if sidecars are unseen.
+    /// The watch of all pods' trust anchors. `None` if no rotation is in progress, or if sidecars may run outside the
+    /// cluster.
     pub pods: Option<&'a AnchorWatch>,
     pub events: &'a Events,
 }
 
+/// Counts the pods that do not trust `root`, according to the watch's cache.
 pub(super) fn count_cached_pods(pods: Option<&AnchorWatch>, root: NewRoot) -> PodCount {
     pods.and_then(|pods| pods.pods_without(root)).map_or(PodCount::Unknown, |found| PodCount::Known(found.count))
 }
 
-/// Only the log tells of it, because a user may issue short-lived CAs on purpose.
+/// Logs a warning if a CA that the user has provided expires within 30 days, and returns whether it did. There is no
+/// Event, because a user may issue short-lived CAs on purpose.
 pub(super) fn warn_of_users_ca(view: View<'_>) -> bool {
     let warn = |end: &i64| tracing::warn!(end = %date(*end), "your CA expires within 30 days: store a new one");
     view.near_end_of_users_ca().inspect(warn).is_some()
 }
 
 impl Reporter<'_> {
-    /// Returns whether there is a problem that needs an action.
+    /// Emits a warning if the user must act: the CA expires soon but cannot be rotated, pods are about to lose their
+    /// connections, or sentry is leaving an external root. Returns whether it did.
     pub(super) fn warn(&self, plan: &Plan, view: View<'_>) -> bool {
         let note = if let Some(blocked) = plan.blocked {
             let why = match blocked {
@@ -68,7 +72,8 @@ impl Reporter<'_> {
         }
     }
 
-    /// `signing`: the Configuration for whose workflows the old root stays.
+    /// Reports a step that was just stored. `signing` names a Configuration that enables signed workflow histories, if
+    /// the old root is kept for that reason.
     pub(super) fn report(&self, change: Change, root: Option<NewRoot>, signing: Option<&str>) {
         let pods = |left| root.map_or_else(String::new, |root| self.describe(left, root));
         let event = match change {
@@ -133,6 +138,7 @@ impl Reporter<'_> {
     }
 }
 
+/// The warning that nobody renews the issuer, so that the rotation will be cut short at the time `at`.
 fn gives_way(at: i64) -> String {
     format!(
         "the values do not name the authority of the present issuer, so nobody renews it. The next move begins on {} at \
@@ -141,7 +147,8 @@ fn gives_way(at: i64) -> String {
     )
 }
 
-/// A user who began the rotation may have wanted to be rid of the old root, and so gets a warning.
+/// The Event for a rotation that has ended with the old root still trusted. It is a warning if the Configuration
+/// `signing` is the reason, because a user who began the rotation may have wanted to be rid of that root.
 fn kept(signing: Option<&str>) -> (Severity, &'static str, String) {
     let Some(name) = signing else {
         let note = "the old CA has expired: its root stays among the anchors for the histories of signed workflows";
@@ -155,7 +162,7 @@ fn kept(signing: Option<&str>) -> (Severity, &'static str, String) {
     (Severity::Warning, "RootRotationKeptRoot", note)
 }
 
-/// After the command `retire`.
+/// Warns, after the command `retire`, that running sidecars trust the retired root until they restart.
 pub(super) fn still_trusted(events: &Events) {
     let note = format!(
         "running sidecars trust the retired root until they restart, and new pods refuse those whose certificates are \
@@ -165,6 +172,7 @@ pub(super) fn still_trusted(events: &Events) {
     tell(events, (Severity::Warning, "RetiredRootStillTrusted", note));
 }
 
+/// Logs the note, and publishes it as an Event.
 fn tell(events: &Events, (severity, reason, note): (Severity, &'static str, String)) {
     match severity {
         Severity::Normal => tracing::info!(reason, note, "root rotation advanced"),

@@ -1,4 +1,4 @@
-//! The failures of both kinds of store.
+//! Errors of reading or writing the stored trust bundle, in Kubernetes or in files.
 
 /// Why a read or write failed.
 #[derive(Debug, thiserror::Error)]

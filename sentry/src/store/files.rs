@@ -1,11 +1,11 @@
-//! The trust bundle in up to five files (standalone mode). Rotations and renewals add up to six more, and a
-//! file with the user's command.
+//! Stores the trust bundle in files, for standalone mode. The bundle has up to five files. Rotations and renewals add
+//! up to seven more, and one with the user's command.
 //!
-//! A change must become visible as a whole. New files are first written to a separate directory, which a single rename
-//! marks as complete, and then copied to their places one by one. The directory also has a digest of each file that is
-//! replaced, and only that version is replaced, so a user's change is never lost. If the process crashes, the next
-//! start finishes the copying. Two processes cannot complete a change at the same time, and their temporary names
-//! differ.
+//! A change of several files must take effect as a whole. The new files are first written to a staging directory, which
+//! a single rename commits, and are then copied to their places one by one. If the process crashes, the next read
+//! finishes the copying. The directory also holds a digest of each file's old content, and a file is replaced only if
+//! it still matches, so a user's edit is not overwritten. Only one process at a time can commit a change, because all
+//! rename their directories to the same name.
 
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
@@ -21,16 +21,17 @@ use super::items::{
 use super::read::{Read, Revision};
 use crate::core::bundle::snapshot::{Snapshot, StoredRotation};
 
-/// A complete change whose files are being copied.
+/// Name of the directory of a committed change, while its files are being copied to their places.
 const PENDING: &str = ".sentry-pending";
-/// Prefix of an incomplete change, and of a file that is being written. The rest of the name is random, because
-/// processes in containers may have the same id.
+/// Name prefix of a change that is not committed yet, and of a file that is being written. The rest of the name is
+/// random, because processes in different containers may have the same process id.
 const STAGING: &str = ".sentry-staging-";
 /// Temporary files of crashed processes are removed after this time, which is longer than any write.
 const STALE_AFTER: Duration = Duration::from_mins(1);
-/// The user's command for a root rotation.
+/// Name of the file in which the user gives a command for a root rotation.
 const COMMAND: &str = "ca-rotation";
-/// Suffix of the digest of a replaced file. Without a digest there must be no file yet.
+/// Extension of the file, within a change, that holds the digest of the content to replace. If there is no such file,
+/// the target is written only if it is missing or empty.
 const REPLACED: &str = "was";
 
 #[derive(Debug, Clone)]
@@ -40,7 +41,7 @@ pub struct FileStore {
 }
 
 impl FileStore {
-    /// Names may also be absolute paths.
+    /// Creates a store in `directory`. Each of the `names` is relative to it, or is an absolute path.
     pub fn new(directory: impl Into<PathBuf>, names: ItemNames) -> Self {
         Self { directory: directory.into(), names }
     }
@@ -82,7 +83,8 @@ impl FileStore {
         })
     }
 
-    /// Writes the differences between `next` and the stored files, which must still equal `read`.
+    /// Writes the files in which `next` differs from the store. Fails with `Conflict` if the store no longer equals
+    /// `read`, or if another process is committing a change.
     pub(super) async fn write(&self, next: &Snapshot, read: &Snapshot) -> Result<(), StoreError> {
         let stored = self.snapshot().await?;
         if stored != *read {
@@ -107,7 +109,7 @@ impl FileStore {
         match staged.await {
             Ok(()) => self.finish_pending().await,
             Err(error) => {
-                // If this fails, the directory is removed later.
+                // If this cleanup fails, `remove_stale` removes the directory later.
                 remove_dir(&staging).await.ok();
                 if matches!(error.kind(), ErrorKind::DirectoryNotEmpty | ErrorKind::AlreadyExists) {
                     return Err(self.conflict());
@@ -117,7 +119,7 @@ impl FileStore {
         }
     }
 
-    /// Copies the files of a complete change to their places.
+    /// Copies the files of a committed change to their places, if there is such a change.
     async fn finish_pending(&self) -> Result<(), StoreError> {
         let pending = self.directory.join(PENDING);
         if !fs::try_exists(&pending).await.unwrap_or(false) {
@@ -133,7 +135,7 @@ impl FileStore {
             };
             let digest_file = pending.join(format!("{index}.{REPLACED}"));
             let was = fs::read(&digest_file).await.or_else(nothing_if_absent).map_err(failed("read", &digest_file))?;
-            // Otherwise the file was already replaced, or a user has changed it.
+            // If the digest differs, the file was already replaced or a user has changed it, so leave it alone.
             if digest(there).as_bytes() == was || (was.is_empty() && there.is_empty()) {
                 self.put(name, &content).await?;
             }
@@ -179,7 +181,8 @@ impl FileStore {
         Ok(())
     }
 
-    /// All files of a snapshot. The index identifies a file within a change.
+    /// The name and content of each file of a snapshot. Within a change's directory, a file is named after its index in
+    /// this list.
     fn files<'a>(&'a self, snapshot: &'a Snapshot) -> Vec<(&'a str, &'a [u8])> {
         let rotation = &snapshot.rotation;
         let command = rotation.command.as_deref().unwrap_or_default();
@@ -197,6 +200,8 @@ impl FileStore {
         bundle.into_iter().chain(more).collect()
     }
 
+    /// Whether this index of `files` is one of the bundle's five files, as opposed to the state of a rotation or
+    /// renewal.
     fn is_bundle(&self, index: usize) -> bool {
         index < self.names.each(&Snapshot::default()).len()
     }
@@ -210,7 +215,7 @@ impl FileStore {
         fs::read(&path).await.or_else(nothing_if_absent).map_err(failed("read", &path))
     }
 
-    /// `name` may be an absolute path.
+    /// The path of a stored file. An absolute `name` is returned as it is.
     fn path(&self, name: &str) -> PathBuf {
         self.directory.join(name)
     }

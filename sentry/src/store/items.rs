@@ -1,18 +1,19 @@
-//! The names of the stored values.
+//! The names under which the trust bundle and its state are stored: file names in standalone mode, and keys of the
+//! Secret in Kubernetes.
 
 use crate::core::bundle::snapshot::Snapshot;
 
-/// Files or Secret keys with the state of a root rotation. Upstream ignores them.
+/// This and the next four names hold the state of root rotations. Upstream's sentry ignores them.
 pub(super) const ROTATION_STATE: &str = "root-rotation.json";
 pub(super) const NEXT_CHAIN: &str = "next-issuer.crt";
 pub(super) const NEXT_KEY: &str = "next-issuer.key";
 pub(super) const FORMER_ROOTS: &str = "former-roots.json";
 pub(super) const REMOVED_ROOTS: &str = "removed-roots.json";
-/// The same for an issuer from an external authority.
+/// This and the next name hold the state of requests to an external authority. Upstream's sentry ignores them too.
 pub(super) const EXTERNAL: &str = "external-issuer.json";
 pub(super) const REQUESTED_KEY: &str = "requested-issuer.key";
 
-/// File names or Secret keys of the stored values.
+/// The configurable file names or Secret keys of the five parts of the trust bundle.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ItemNames {
     pub anchors: String,
@@ -23,6 +24,7 @@ pub struct ItemNames {
 }
 
 impl ItemNames {
+    /// Pairs each name with its content in `snapshot`.
     pub(super) fn each<'a>(&'a self, snapshot: &'a Snapshot) -> [(&'a str, &'a Vec<u8>); 5] {
         [
             (&self.anchors, &snapshot.anchors),

@@ -22,19 +22,22 @@ use crate::core::bundle::snapshot::{PublicCopy, Snapshot, StoredRotation};
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 /// Name of the Secret and of the ConfigMap.
 pub const TRUST_BUNDLE: &str = "dapr-trust-bundle";
-/// Annotation of the Secret. It allows running replicas to give up a CA whose three values were emptied.
+/// Annotation of the Secret that asks for a new CA. Without it, a running replica restores the old CA if the Secret's
+/// anchors, issuer chain and issuer key are emptied.
 const RESET: &str = "dapr.io/ca-reset";
 
 /// Annotation of the Secret with the user's command for a root rotation.
 const ROTATION: &str = "dapr.io/ca-rotation";
-/// The chart sets this annotation if the CA is in its values. Helm owns no field whose value it did not change.
+/// Annotation that the chart sets on the Secret if the CA is in the Helm values. `managedFields` alone may not show
+/// that, because Helm does not become the owner of a field whose value it did not change.
 const IN_VALUES: &str = "dapr.io/ca-in-values";
-/// Annotations of the ConfigMap.
+/// Annotation of the ConfigMap: when pods that trust only the old root of a rotation stop working.
 const OLD_ROOT_END: &str = "dapr.io/old-root-end";
+/// Annotation of the ConfigMap: the key digests of the roots that the user has retired.
 const RETIRED_ROOTS: &str = "dapr.io/retired-roots";
 
 const FIELD_MANAGER: &str = "dapr-sentry";
-/// Field managers of a sentry: this one, upstream's, and a client without a name.
+/// The field managers that count as a sentry: this project's, upstream's, and that of a client without a name.
 const SENTRIES: [&str; 3] = [FIELD_MANAGER, "sentry", "unknown"];
 
 #[derive(Clone)]
@@ -52,7 +55,7 @@ impl std::fmt::Debug for KubeStore {
 }
 
 impl KubeStore {
-    /// `names`: keys of the two objects.
+    /// Creates a store in `namespace`. `names` are the data keys in the Secret and the ConfigMap.
     pub fn new(client: &Client, namespace: &str, names: ItemNames) -> Self {
         Self {
             secrets: Api::namespaced(client.clone(), namespace),
@@ -106,8 +109,8 @@ impl KubeStore {
         Ok(Read { snapshot, revision })
     }
 
-    /// Whether another sentry pod is ready, or may be because pods cannot be listed. The calling replica is not ready
-    /// yet.
+    /// Whether another replica may have a trust bundle: true if a sentry pod is ready, or if the pods cannot be listed.
+    /// The calling replica does not count itself, because it is not ready yet.
     pub(super) async fn another_replica_may_run(&self) -> bool {
         let sentries = ListParams::default().labels("app=dapr-sentry").limit(50);
         match with_time_limit(self.pods.list(&sentries)).await {
@@ -121,7 +124,7 @@ impl KubeStore {
 
     pub(super) async fn write(&self, next: &Snapshot, objects: Objects) -> Result<(), StoreError> {
         let mut secret = objects.secret;
-        // The request is fulfilled by this write.
+        // Remove the annotation of a reset or a command in the same write that carries it out.
         if let Some(annotations) = &mut secret.metadata.annotations {
             if !next.reset {
                 annotations.remove(RESET);
@@ -189,7 +192,8 @@ fn as_field_manager() -> PostParams {
     PostParams { field_manager: Some(FIELD_MANAGER.into()), ..PostParams::default() }
 }
 
-/// Whether a field manager other than sentry owns `key`. Helm would write the value again at the next upgrade.
+/// Whether a field manager other than sentry owns the data key `key`. If that is Helm, it would write its value back at
+/// the next upgrade.
 fn managed_by_others(metadata: &ObjectMeta, key: &str) -> bool {
     let field = format!("f:{key}");
     let owns = |entry: &&ManagedFieldsEntry| {

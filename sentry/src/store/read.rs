@@ -1,4 +1,4 @@
-//! The result of a read.
+//! The result of reading the stored trust bundle: its content, and the revision on which a later write is conditional.
 
 use k8s_openapi::api::core::v1::{ConfigMap, Secret};
 
@@ -10,10 +10,10 @@ pub struct Read {
     pub revision: Revision,
 }
 
-/// What a write compares with the store.
+/// The version of the store that was read. A write fails if the store no longer matches it.
 #[derive(Debug)]
 pub enum Revision {
-    /// The objects that were read.
+    /// The Secret and the ConfigMap as they were read, with their resource versions.
     Kubernetes(Box<Objects>),
     /// The content that was read, because files have no revision.
     Files(Box<Snapshot>),

@@ -11,7 +11,7 @@ pub enum AuthError {
     NotEnabled,
     #[error(transparent)]
     Refused(#[from] Refusal),
-    /// Temporary errors lasted until the deadline.
+    /// Temporary errors kept sentry from checking the token before the call's deadline. The caller may retry.
     #[error("{0}")]
     Unavailable(String),
 }

@@ -1,10 +1,10 @@
-//! Verifies tokens with a JWKS. The key set comes from an option, from a file, or from a URL. A file is read again when
-//! it changes; a URL is fetched again according to its cache headers and, at most every ten seconds, if a token names
-//! an unknown key.
+//! The `jwks` validator, which verifies tokens with a JSON Web Key Set. The option `source` holds the key set itself,
+//! the path of a file, or a URL. A file is polled for changes. A URL is fetched again according to its cache headers,
+//! and also, at most every ten seconds, when a token names an unknown key.
 //!
 //! In Kubernetes, the key set may belong to somebody other than the control plane's administrator. So its tokens can
-//! name services of the control plane only if an option allows that. In standalone mode the control plane has no other
-//! way to authenticate.
+//! name services of the control plane only with the option `allowControlPlaneIdentities`. In standalone mode they
+//! always can, because the control plane has no other way to authenticate.
 
 mod error;
 mod fetch;
@@ -38,7 +38,7 @@ use fetch::{Fetched, Fetcher};
 
 /// How often a file is read.
 const FILE_POLL: Duration = Duration::from_secs(2);
-/// Pause after a failed request, and between requests because of unknown keys.
+/// Backoff after a failed fetch, and the min interval between fetches that tokens with unknown key ids trigger.
 const RETRY_EVERY: Duration = Duration::from_secs(10);
 /// Default of the option `minRefreshInterval`.
 const MIN_REFRESH: Duration = Duration::from_mins(10);
@@ -51,11 +51,13 @@ enum Source {
     Url(Box<Fetcher>),
 }
 
-/// Shared by the validator and the refresher, which is the only writer.
+/// The current key set. The validator reads it, and the refresher is its only writer.
 #[derive(Debug)]
 struct Keys {
     set: ArcSwapOption<JwkSet>,
+    /// Counts how often the set was stored; 0 until it is first loaded.
     generation: watch::Sender<u64>,
+    /// Asks the refresher for an early fetch, because a token names a key that the set lacks.
     unknown_key: Notify,
     freshness: Freshness,
 }
@@ -73,18 +75,21 @@ pub struct JwksValidator {
     keys: Arc<Keys>,
     sentry: SpiffeId,
     audience: String,
+    /// Whether the key set comes from a URL, so that an unknown key id triggers a new fetch.
     refetches: bool,
+    /// Whether tokens may claim an identity in the control plane's trust domain and namespace.
     vouches_for_control_plane: bool,
 }
 
-/// Updates the key set.
+/// The background task that keeps the key set up to date, from its file or URL.
 pub struct JwksRefresher {
     keys: Arc<Keys>,
     source: Source,
     min_refresh: Duration,
 }
 
-/// `options`: names in lower case.
+/// Creates the validator and its refresher from the options in the Configuration. The names in `options` must be in
+/// lower case.
 pub async fn from_options(
     options: &[(String, String)],
     sentry: &SpiffeId,
@@ -135,11 +140,13 @@ async fn read_file(path: &PathBuf) -> Result<JwkSet, JwksOptionError> {
     Ok(checked(&json)?)
 }
 
+/// Parses a key set, and rejects an empty one.
 fn checked(json: &[u8]) -> Result<JwkSet, JwksError> {
     let set = JwkSet::parse(json)?;
     if set.keys.is_empty() { Err(JwksError::Empty) } else { Ok(set) }
 }
 
+/// Parses a key set that is given directly in the option `source`, as JSON or as base64 of JSON.
 fn inline(text: &str) -> Result<JwkSet, JwksOptionError> {
     if text.trim_start().starts_with('{') {
         return Ok(checked(text.as_bytes())?);
@@ -150,6 +157,7 @@ fn inline(text: &str) -> Result<JwkSet, JwksOptionError> {
     Ok(checked(&json)?)
 }
 
+/// Parses the option `allowControlPlaneIdentities`, which is off by default.
 fn allowed(text: Option<&str>) -> Result<bool, JwksOptionError> {
     match text {
         None | Some("false") => Ok(false),
@@ -158,7 +166,7 @@ fn allowed(text: Option<&str>) -> Result<bool, JwksOptionError> {
     }
 }
 
-/// A Go duration, or a number of seconds.
+/// Parses an option that is a Go duration, such as `10m`, or a number of seconds.
 fn duration(option: &'static str, text: Option<&str>) -> Result<Option<Duration>, JwksOptionError> {
     let Some(text) = text else { return Ok(None) };
     if let Ok(seconds) = text.parse::<u64>() {
@@ -181,7 +189,7 @@ impl JwksValidator {
         let trust_domain = requested.check()?;
         let not_ready = || AuthError::Unavailable("jwks validator not ready".into());
         let mut generation = self.keys.generation.subscribe();
-        // `self` has the sender.
+        // Wait for the first key set. The channel cannot close, because `self` owns the sender.
         let first = timeout_at(context.deadline, generation.wait_for(|generation| *generation > 0)).await;
         first.map_err(|_| not_ready())?.map_err(|_| not_ready())?;
         let refused = |error: identity::NameError| {
@@ -201,7 +209,8 @@ impl JwksValidator {
             generation.mark_unchanged();
             self.keys.unknown_key.notify_one();
             if timeout_at(context.deadline, generation.changed()).await.is_err() {
-                // The key may be new. A refusal would end the sidecar, but now it tries again.
+                // The key may be new, so answer `Unavailable`, which the sidecar retries. A refusal would make a
+                // starting sidecar exit.
                 return Err(AuthError::Unavailable(format!("{fault}, and no newer set was fetched in time")));
             }
             verdict = self.verify(token, &subject);
@@ -218,7 +227,7 @@ impl JwksValidator {
 }
 
 impl JwksRefresher {
-    /// `target` is ready when there are keys.
+    /// Keeps the key set up to date until `stop`. Marks the health `target` as ready once the first set is loaded.
     pub async fn run(self, target: Target, stop: CancellationToken) -> Result<(), BoxError> {
         let refresh = async {
             match &self.source {

@@ -27,24 +27,27 @@ use crate::metrics::{Metrics, Reason};
 
 /// Audience of tokens for sidecars before 1.0, which upstream still accepts.
 const LEGACY_AUDIENCE: &str = "dapr.io/sentry";
-/// Extra fields of a TokenReview with the pod that a token is bound to.
+/// Keys in a TokenReview's `status.user.extra` that hold the name and the UID of the pod that the token is bound to.
 const POD_NAME: &str = "authentication.kubernetes.io/pod-name";
 const POD_UID: &str = "authentication.kubernetes.io/pod-uid";
-/// Concurrent token reviews. At 20 ms each, the total allows 6,400 callers a second, far more than one replica can sign
-/// for, without a long queue in the API server. Invalid tokens from one address do not delay others.
+/// Max number of token reviews in flight. At 20 ms each, the total allows 6,400 callers a second, far more than one
+/// replica can sign for, without a long queue in the API server. The per-address limit keeps a flood of invalid tokens
+/// from one address from delaying other callers.
 const REVIEWS: Bounds = Bounds { total: 128, per_address: 16 };
-/// Time limit of one attempt. The caller's 2.9 s suffice for two.
+/// Timeout of one authentication attempt. Two attempts fit into a call's deadline of 2.9 s.
 const ATTEMPT: Duration = Duration::from_millis(1400);
-/// No attempt is started with less time than this, because its answer would come too late.
+/// No attempt is started if less than this is left until the call's deadline, because its answer would come too late.
 const LEAST_LEFT: Duration = Duration::from_millis(20);
-/// Pauses between attempts. They vary by a quarter.
+/// Backoff between attempts. A jitter of 25 % is added in either direction.
 const BACKOFF: Backoff = Backoff { first: Duration::from_millis(50), longest: Duration::from_millis(400) };
-/// The longest time in `Retry-After` of the API server. A proxy may name hours.
+/// Cap on how long a `Retry-After` may pause token reviews. The API server asks for at most this long, but a proxy in
+/// front of it may ask for hours.
 const LONGEST_PAUSE: Duration = Duration::from_secs(32);
 
 enum AttemptError {
     Refused(Refusal),
-    /// Another attempt may succeed. `reason` is the label of the metric.
+    /// A temporary error, so another attempt may succeed. `reason` is the label of the metric
+    /// `dapr_sentry_transient_failures`.
     Transient {
         reason: &'static str,
         error: String,
@@ -68,7 +71,7 @@ pub struct KubernetesValidator {
     cluster: ClusterCache,
     sentry: SpiffeId,
     reviews_at_once: FairSemaphore,
-    /// The API server has asked for no reviews before this time.
+    /// No token review is sent before this time, because the API server has asked for a pause with `Retry-After`.
     paused_until: Mutex<Instant>,
     metrics: Metrics,
 }
@@ -80,7 +83,8 @@ impl std::fmt::Debug for KubernetesValidator {
 }
 
 impl KubernetesValidator {
-    /// `sentry`: sentry's own SPIFFE ID.
+    /// Creates the validator. `sentry` is sentry's own SPIFFE ID, which is the audience that tokens must have, unless
+    /// they have the legacy one.
     pub fn new(client: Client, cluster: ClusterCache, sentry: SpiffeId, metrics: Metrics) -> Self {
         let (reviews_at_once, paused_until) = (FairSemaphore::new(REVIEWS), Mutex::new(Instant::now()));
         Self { reviews: Api::all(client), cluster, sentry, reviews_at_once, paused_until, metrics }
@@ -112,7 +116,7 @@ impl KubernetesValidator {
             failures += 1;
             let next = Instant::now() + BACKOFF.after(failures).mul_f64(0.75 + 0.5 * rand::random::<f64>());
             if next >= context.deadline {
-                // The caller would repeat its call at once, and it has few attempts.
+                // Use up the deadline before failing. The caller would retry at once, and it has only a few attempts.
                 sleep_until(context.deadline).await;
                 return Err(AuthError::Unavailable(error));
             }
@@ -120,7 +124,7 @@ impl KubernetesValidator {
         }
     }
 
-    /// One attempt, which waits for a permit and is cancelled at its time limit.
+    /// Makes one authentication attempt: waits for a review permit, and then runs the attempt with a timeout.
     async fn limited_attempt(
         &self,
         requested: &IdentityRequest<'_>,
@@ -150,7 +154,7 @@ impl KubernetesValidator {
         Some(permit)
     }
 
-    /// Running reviews may prolong the pause meanwhile.
+    /// Waits until `paused_until` has passed. It loops, because reviews in flight may extend the pause meanwhile.
     async fn end_of_pause(&self) {
         loop {
             let until = *self.paused_until.lock();
@@ -161,7 +165,7 @@ impl KubernetesValidator {
         }
     }
 
-    /// Pauses all reviews if the error names a time to wait.
+    /// Pauses all token reviews if the API server's error says how many seconds to wait before a retry.
     fn pause_after(&self, error: &kube::Error) {
         let kube::Error::Api(status) = error else { return };
         let seconds = status.details.as_ref().map_or(0, |details| details.retry_after_seconds);
@@ -205,7 +209,8 @@ impl KubernetesValidator {
         }
     }
 
-    /// The cache may still have a former pod with the same name.
+    /// Looks up the token's pod. Asks the API server if the cache lacks the pod, or still has an earlier pod with the
+    /// same name but another UID.
     async fn pod(&self, TokenIdentity { account, pod: bound }: &TokenIdentity) -> Result<Pod, AttemptError> {
         if let Some(pod) = self.cluster.cached_pod(&account.namespace, &bound.name).filter(|pod| bound.is(pod)) {
             return Ok(pod);
@@ -238,7 +243,7 @@ fn verdict(status: TokenReviewStatus) -> Review {
     }
 }
 
-/// Counts a call as waiting until dropped.
+/// Guard that counts a call in the gauge of calls waiting for a token review, until it is dropped.
 struct Waiting<'a>(&'a Gauge);
 
 impl<'a> Waiting<'a> {

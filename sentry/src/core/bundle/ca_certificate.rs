@@ -1,4 +1,4 @@
-//! A certificate of the trust bundle: its parsed fields, and whether it may be the authority of others.
+//! Parses a CA certificate of the trust bundle, and checks whether it may sign other certificates.
 
 use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::ParsedExtension;
@@ -18,17 +18,20 @@ pub struct CaCertificate {
     pub key_id: Option<Vec<u8>>,
     pub not_before: i64,
     pub not_after: i64,
-    /// Whether it may sign certificates. Version 1 has no CA flag, and Go accepts such roots.
+    /// Whether the certificate may sign others, by its CA flag and key usage. An X.509 v1 certificate has no CA flag,
+    /// but counts as a CA because Go accepts such roots.
     is_authority: bool,
     /// Whether its extended key usages allow certificates for TLS servers below it.
     pub allows_tls_servers: bool,
     pub path_len: Option<u32>,
-    /// Whether the subject has only an organization, which is the SPIFFE ID of a sentry.
+    /// Whether the subject looks like that of an issuer that sentry created: its only attribute is an organization,
+    /// which is the SPIFFE ID of a sentry.
     pub has_name_of_sentry: bool,
 }
 
 impl CaCertificate {
-    /// Reads all certificates up to the first PEM block of another type.
+    /// Parses all certificates up to the first PEM block of another type. Fails if there is none. `part` is only for
+    /// the error message.
     pub fn read_all(pem: &[u8], part: BundlePart) -> Result<Vec<Self>, BundleError> {
         let blocks = pem::parse_many(pem).map_err(|_| BundleError::NoCertificates { part })?;
         let certificates = blocks
@@ -49,7 +52,7 @@ impl CaCertificate {
         Ok(certificates)
     }
 
-    /// The same for trust anchors, which must be self-signed.
+    /// Parses trust anchors like [`Self::read_all`], and checks that each of them is self-signed.
     pub fn read_anchors(pem: &[u8]) -> Result<Vec<Self>, BundleError> {
         let anchors = Self::read_all(pem, BundlePart::Anchors)?;
         for anchor in &anchors {
@@ -95,8 +98,8 @@ impl CaCertificate {
         })
     }
 
-    /// Fails if a peer would not accept this certificate above `below` other CA certificates. `role`: `intermediate` or
-    /// `root`, for the error.
+    /// Checks that this is a CA certificate whose path length constraint allows `below` other CA certificates under it.
+    /// `role` is `intermediate` or `root`, and only appears in the error.
     pub fn check_authority(&self, below: usize, role: &'static str) -> Result<(), BundleError> {
         if !self.is_authority {
             return Err(BundleError::NotAnAuthority { role });
@@ -115,7 +118,8 @@ impl CaCertificate {
         signer.key.verify(&parsed.signature_algorithm, parsed.tbs_certificate.as_ref(), &parsed.signature_value.data)
     }
 
-    /// Whether `authority` has the name of the issuer and signed this certificate.
+    /// Whether `authority` issued this certificate: its subject equals this certificate's issuer name, and its key
+    /// verifies the signature.
     pub fn is_issued_by(&self, authority: &Self) -> bool {
         self.issuer == authority.subject && self.verify_signed_by(authority).is_ok()
     }
@@ -128,12 +132,12 @@ impl CaCertificate {
         (self.not_before..=self.not_after).contains(&now)
     }
 
-    /// The name of its signer, for messages.
+    /// The distinguished name of this certificate's issuer, as text for messages.
     pub fn issuer_name(&self) -> String {
         X509Certificate::from_der(&self.der).map(|(_, parsed)| parsed.issuer().to_string()).unwrap_or_default()
     }
 
-    /// The SHA-256 of its `SubjectPublicKeyInfo`, in hex.
+    /// The SHA-256 of this certificate's `SubjectPublicKeyInfo`, in hex.
     pub fn key_digest(&self) -> String {
         let key = X509Certificate::from_der(&self.der).map(|(_, parsed)| parsed.public_key().raw.to_vec());
         hex::encode(aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, &key.unwrap_or_default()))

@@ -1,4 +1,5 @@
-//! Recognises certificates in PEM texts, for example a trust anchor that a pod uses.
+//! Short fingerprints of certificates, by which sentry recognises one in a PEM text, for example among a pod's trust
+//! anchors.
 
 use serde::{Deserialize, Serialize};
 
@@ -26,7 +27,7 @@ impl std::fmt::Display for CertificateId {
     }
 }
 
-/// The PEM text without these certificates.
+/// Re-encodes the certificates of a PEM text, leaving out the `unwanted` ones.
 pub fn pem_without(pem: &[u8], unwanted: &[CertificateId]) -> Vec<u8> {
     certificates(pem)
         .into_iter()

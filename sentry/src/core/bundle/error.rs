@@ -1,8 +1,8 @@
-//! Why stored X.509 values are no valid bundle.
+//! Why the stored trust anchors, issuer chain and issuer key do not form a valid bundle.
 
 use crate::core::keys::{KeyError, PrivateKeyError};
 
-/// The texts are upstream's, where upstream has one.
+/// An error in the X.509 part of a trust bundle. Where upstream's sentry has the same error, the message is the same.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum BundleError {
     #[error("failed to decode {part}: no certificates found")]
@@ -10,7 +10,7 @@ pub enum BundleError {
     #[error("failed to decode {part}: certificate {position}: {reason}")]
     Certificate {
         part: BundlePart,
-        /// Counted from 1.
+        /// Position of the certificate in the PEM text, counted from 1.
         position: usize,
         reason: String,
     },
@@ -28,7 +28,7 @@ pub enum BundleError {
         /// `intermediate` or `root`.
         role: &'static str,
     },
-    /// There are more CA certificates below this one than its path length allows.
+    /// A certificate has more CA certificates below it than its path length constraint allows.
     #[error(
         "issuer chain does not belong to trust anchors: too many intermediates for path length constraint {allowed}: {found} below the {role} certificate"
     )]

@@ -1,10 +1,12 @@
 //! Decides how a replica reconciles the stored trust bundle with the one that it uses.
 //!
-//! The Secret (or the directory) is authoritative, and the ConfigMap is a copy that is repaired from it. Partial,
-//! contradictory or invalid material is never overwritten. A new CA is created only if nothing is stored and no replica
-//! can have a bundle. If a starting replica finds only the ConfigMap of a lost bundle, it first waits for a running
-//! replica to restore the Secret. Writes fail if the Secret was changed in the meantime; the replica then decides
-//! again.
+//! The Secret (or the directory, in standalone mode) is authoritative, and the ConfigMap is a copy that is repaired
+//! from it. Partial, contradictory or invalid material is never overwritten. If the Secret was emptied, a running
+//! replica writes its bundle back. A starting replica first waits for that if the ConfigMap still has anchors or
+//! another replica may be running, and only then creates a new CA. The annotation `dapr.io/ca-reset` skips both the
+//! restore and the wait.
+//!
+//! A write fails if the Secret has changed since it was read. The replica then decides again.
 
 use super::error::BundleError;
 use super::snapshot::{PublicCopy, Snapshot};
@@ -19,20 +21,21 @@ use crate::core::tokens::jwt::Algorithm;
 /// State of this replica.
 #[derive(Debug, Clone, Copy)]
 pub enum ReplicaState<'a> {
-    /// It has no bundle yet.
+    /// The replica has no bundle yet.
     Starting {
-        /// It has already waited for a running replica to restore a lost bundle.
+        /// Whether it has already waited long enough for a running replica to restore a lost bundle.
         waited: bool,
-        /// Another replica may have a bundle: one is ready, or the pods cannot be listed.
+        /// Whether another replica may have a bundle, because one is ready or because the pods cannot be listed.
         others_running: bool,
     },
-    /// It signs with this bundle.
+    /// The replica signs with this bundle.
     Running(&'a Bundle),
 }
 
+/// The configured algorithm and key id, which the stored JWT key and key set must match.
 #[derive(Debug, Clone, Copy)]
 pub struct JwtRules<'a> {
-    /// `None` if no tokens are issued.
+    /// The algorithm that signs JWTs; `None` if sentry issues none.
     pub algorithm: Option<Algorithm>,
     pub key_id: Option<&'a str>,
 }
@@ -44,7 +47,7 @@ pub enum Problem {
     Partial { missing: Vec<&'static str> },
     #[error("failed to verify CA bundle: {0}")]
     Invalid(#[from] BundleError),
-    /// A certificate of this CA does not verify.
+    /// A test certificate signed with this CA failed the verification that the control-plane services use.
     #[error("failed to verify CA bundle: the control plane would refuse its certificates: {reason}")]
     Unaccepted { reason: String },
     #[error("JWT material is incomplete: jwt.key missing or empty while jwks.json is there")]
@@ -60,7 +63,7 @@ pub enum Problem {
 }
 
 impl Problem {
-    /// Value of the label `reason`.
+    /// Value of the label `reason` of the metric `dapr_sentry_bundle_problem`.
     pub fn reason(&self) -> &'static str {
         match self {
             Self::Partial { .. } => "partial",
@@ -74,16 +77,17 @@ impl Problem {
 
 #[derive(Debug, PartialEq)]
 pub enum Action {
-    /// Use the stored bundle, after updating the ConfigMap if `repair_copy` is set.
+    /// Sign with the stored bundle. If `repair_copy` is set, the ConfigMap differs from it and must be updated first.
     Adopt { bundle: Box<Bundle>, repair_copy: bool },
-    /// Store what is missing, then decide again.
+    /// Fill in the missing parts from these sources, store the result, and then decide again.
     Create { x509: X509Source, jwt: JwtSource },
-    /// A running replica may have the lost bundle: wait, then decide again.
+    /// The store is empty, but a running replica may still restore the bundle. Wait, and then decide again.
     AwaitRestore,
     /// Change nothing. A running replica keeps its bundle; a starting one fails.
     Refuse(Problem),
 }
 
+/// Where the anchors, issuer chain and issuer key that are to be stored come from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum X509Source {
     /// Keep the stored values.
@@ -94,6 +98,7 @@ pub enum X509Source {
     New,
 }
 
+/// Where the JWT signing key and key set that are to be stored come from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum JwtSource {
     /// Keep the stored values, even if there are none.
@@ -113,7 +118,7 @@ pub fn next_action(snapshot: &Snapshot, replica: ReplicaState<'_>, rules: JwtRul
         (_, Err(problem)) => Action::Refuse(problem),
         (Ok(X509Source::Stored), Ok(JwtSource::Stored)) => adopt(snapshot, rules, now),
         (Ok(x509), Ok(jwt)) => {
-            // Nothing is added to an invalid CA.
+            // Add no JWT material to a store whose CA is invalid.
             if x509 == X509Source::Stored
                 && let Err(error) = X509Bundle::load(snapshot.x509(), now)
             {
@@ -124,7 +129,8 @@ pub fn next_action(snapshot: &Snapshot, replica: ReplicaState<'_>, rules: JwtRul
     }
 }
 
-/// Fails with the action to take if there is no source.
+/// Decides where the X.509 part comes from. If the replica must wait or refuse instead, that action is returned as the
+/// error.
 fn x509_source(snapshot: &Snapshot, replica: ReplicaState<'_>) -> Result<X509Source, Action> {
     let missing = snapshot.missing();
     if missing.is_empty() {
@@ -178,7 +184,7 @@ fn adopt(snapshot: &Snapshot, rules: JwtRules<'_>, now: i64) -> Action {
     }
 }
 
-/// The ConfigMap that matches the stored material.
+/// The content that the ConfigMap should have, given the content of the Secret.
 pub fn wanted_copy(snapshot: &Snapshot) -> PublicCopy {
     let jwks = if snapshot.jwt_key.is_empty() { Vec::new() } else { snapshot.jwks.clone() };
     PublicCopy {

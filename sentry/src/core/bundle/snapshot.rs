@@ -1,4 +1,5 @@
-//! What the Secret and the ConfigMap, or the files of standalone mode, contain.
+//! The raw content of the store at one moment: the Secret and the ConfigMap, or the files in standalone mode. Nothing
+//! in it has been validated.
 
 use super::StoredX509;
 use super::lineage::Lineage;
@@ -6,25 +7,28 @@ use super::lineage::Lineage;
 /// The stored material. An empty value means that it is missing.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Snapshot {
-    /// `ca.crt`.
+    /// `ca.crt`: the trust anchors in PEM.
     pub anchors: Vec<u8>,
-    /// `issuer.crt`.
+    /// `issuer.crt`: the issuer chain in PEM.
     pub chain: Vec<u8>,
-    /// `issuer.key`.
+    /// `issuer.key`: the issuer's private key in PEM.
     pub key: Vec<u8>,
     /// `jwt.key`: the private key that signs JWT-SVIDs.
     pub jwt_key: Vec<u8>,
     /// `jwks.json`: the public keys that verify JWT-SVIDs.
     pub jwks: Vec<u8>,
-    /// `jwks.json` exists but is empty, so somebody intended to provide a key set.
+    /// Whether `jwks.json` exists but is empty. Somebody then meant to provide a key set, so sentry does not generate
+    /// one.
     pub has_blank_jwks: bool,
-    /// The Secret has the annotation `dapr.io/ca-reset: "true"`.
+    /// Whether the Secret has the annotation `dapr.io/ca-reset: "true"`, which asks for a new CA instead of a restore
+    /// when the Secret is emptied.
     pub reset: bool,
-    /// Somebody else, such as Helm, has a copy of the trust anchors and may write them again.
+    /// Whether another tool, such as Helm, has its own copy of the trust anchors, and may write it back over a new
+    /// root.
     pub managed_by_others: bool,
-    /// State of a root rotation.
+    /// State of root rotations and of issuer renewals.
     pub rotation: StoredRotation,
-    /// The ConfigMap, if there is one.
+    /// Content of the ConfigMap; `None` in standalone mode.
     pub copy: Option<PublicCopy>,
 }
 
@@ -38,16 +42,18 @@ impl std::fmt::Debug for Snapshot {
     }
 }
 
-/// Content of the ConfigMap.
+/// Content of the ConfigMap, which publishes the public part of the trust bundle.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct PublicCopy {
-    /// `ca.crt`.
+    /// `ca.crt`: the trust anchors in PEM.
     pub anchors: Vec<u8>,
-    /// `jwks.json`.
+    /// `jwks.json`: the public keys that verify JWT-SVIDs.
     pub jwks: Vec<u8>,
-    /// The annotation `dapr.io/old-root-end`, in RFC 3339. The operator evicts pods by it.
+    /// The annotation `dapr.io/old-root-end`, in RFC 3339: the time during a root rotation after which pods that trust
+    /// only the old root stop working. The operator uses it to schedule their eviction.
     pub old_root_end: Option<String>,
-    /// The annotation `dapr.io/retired-roots`. The plugin names the pods that still trust one.
+    /// The annotation `dapr.io/retired-roots`: the key digests of the roots that the user has retired. `kubectl dapr`
+    /// uses it to list the pods that still trust one of them.
     pub retired_roots: Option<String>,
 }
 
@@ -69,30 +75,34 @@ impl Snapshot {
         StoredX509 { anchors: self.anchors.clone(), chain: self.chain.clone(), key: self.key.clone() }
     }
 
-    /// `None` if no anchor signs the chain.
+    /// Parses the issuer chain and finds its root, even if they have expired. `None` if no anchor signs the chain.
     pub fn lineage(&self) -> Option<Lineage> {
         Lineage::of(&self.anchors, &self.chain)
     }
 }
 
-/// The stored state of rotations and renewals, besides the bundle.
+/// The state of root rotations and issuer renewals, which is stored next to the bundle.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct StoredRotation {
     /// `root-rotation.json`: phase and roots of the rotation.
     pub state: Vec<u8>,
-    /// `next-issuer.crt`: the chain of the new issuer, while it is announced.
+    /// `next-issuer.crt`: the chain of the new issuer during a rotation's phase Announce, in which it does not sign
+    /// yet.
     pub next_chain: Vec<u8>,
-    /// `next-issuer.key`: the key of the new issuer, while it is announced.
+    /// `next-issuer.key`: the private key of that new issuer.
     pub next_key: Vec<u8>,
-    /// `former-roots.json`: which of the anchors earlier rotations have kept.
+    /// `former-roots.json`: the old roots that finished rotations have left among the trust anchors.
     pub former_roots: Vec<u8>,
-    /// `removed-roots.json`: which anchors were removed, and whether on command.
+    /// `removed-roots.json`: the roots that sentry has removed from the trust anchors, and whether the user has retired
+    /// them.
     pub removed_roots: Vec<u8>,
     /// `external-issuer.json`: which issuers came from an external authority, and how the last request went.
     pub external: Vec<u8>,
-    /// `requested-issuer.key`: the key for which sentry asks that authority, until it has an issuer.
+    /// `requested-issuer.key`: the private key of a pending request to the external authority. It is removed once the
+    /// new issuer is stored.
     pub requested_key: Vec<u8>,
-    /// The user's command, from the annotation `dapr.io/ca-rotation` or the file `ca-rotation`.
+    /// The user's pending command, such as `start` or `retire`, from the annotation `dapr.io/ca-rotation` or the file
+    /// `ca-rotation`.
     pub command: Option<String>,
 }
 

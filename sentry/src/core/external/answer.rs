@@ -1,4 +1,5 @@
-//! Makes a bundle of an authority's answer. Only the pinned roots are trusted, whichever root the answer contains.
+//! Builds a trust bundle from the certificates that an external authority returns. The issuer must chain to a root that
+//! the user has pinned; a root in the answer itself is never trusted.
 
 use crate::core::bundle::ca_certificate::CaCertificate;
 use crate::core::bundle::error::{BundleError, BundlePart};
@@ -8,10 +9,10 @@ use crate::core::external::issuer_failure::Failure;
 use crate::core::issuance::validity::MIN_REMAINING_SECS;
 use crate::core::keys::PrivateKey;
 
-/// Certificates of an answer that are looked at.
+/// Max number of certificates in an answer that are considered. Any further ones are ignored.
 const MOST: usize = 16;
 
-/// The roots that the user allows.
+/// The roots of `--external-trust-anchors`. Sentry accepts an external issuer only if it chains to one of them.
 #[derive(Debug)]
 pub struct PinnedRoots(Vec<CaCertificate>);
 
@@ -24,13 +25,13 @@ impl PinnedRoots {
         self.0.iter()
     }
 
-    /// Whether one of them is above this issuer.
+    /// Whether the issuer of `lineage` chains to one of the pinned roots.
     pub fn sign(&self, lineage: &Lineage) -> bool {
         self.iter().any(|root| lineage.is_below(root))
     }
 
-    /// Returns a bundle with the issuer for `key`, its intermediates, and one pinned root. `answer`: certificates in
-    /// any order, also repeated ones.
+    /// Returns a bundle with the issuer certificate for `key`, its intermediates, and one pinned root. `answer` is PEM
+    /// whose certificates may come in any order, and may repeat. Fails if the chain is invalid or about to expire.
     pub fn read_answer(&self, answer: &str, key: &PrivateKey, now: i64) -> Result<X509Bundle, Failure> {
         self.bundle(answer, key, now).map_err(Failure::unusable)
     }

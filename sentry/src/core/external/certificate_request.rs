@@ -4,16 +4,17 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use serde_json::Value;
 
-/// The texts are the messages of the conditions.
+/// The state of a CertificateRequest. In `Denied`, `Pending` and `Failed`, the string is the message of the status
+/// condition.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Progress {
     Unapproved,
     Denied(String),
-    /// Approved, and waiting for its issuer.
+    /// Approved, but cert-manager's issuer has not signed it yet.
     Pending(String),
-    /// cert-manager does not try again.
+    /// Invalid or failed for good: cert-manager does not retry it.
     Failed(String),
-    /// The PEM of the certificate, and of those above it.
+    /// Signed. Holds the PEM of the certificate, followed by that of its CAs.
     Issued(String),
 }
 

@@ -2,7 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-/// Longest message. It must fit into an Event, and parts of it come from another server.
+/// Max length of a failure message, in characters. It must fit into a Kubernetes Event, and parts of it come from
+/// another server.
 const MAX_CHARS: usize = 600;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -10,18 +11,20 @@ const MAX_CHARS: usize = 600;
 pub enum Cause {
     /// The authority is down, sealed or slow.
     Unavailable,
-    /// It does not let sentry log in, or does not sign what sentry asks for.
+    /// The authority rejects sentry's login, or refuses to sign the request.
     Refused,
     /// Nobody has approved the CertificateRequest yet.
     Unapproved,
-    /// An approver has denied it.
+    /// An approver has denied the CertificateRequest.
     Denied,
-    /// Its answer is no usable issuer below a pinned root.
+    /// The authority's answer is not a usable issuer below one of the roots that the user has pinned.
     WrongChain,
-    /// Sidecars with the old root would not accept certificates below the new one.
+    /// The issuer has a new root that the old issuer cannot cross-sign, so sidecars that trust only the old root would
+    /// refuse its certificates.
     Unbridgeable,
+    /// The switch to the new root has to wait until another root rotation has ended.
     RotationInProgress,
-    /// A fault of sentry, or a cause of a later release.
+    /// An internal error of sentry, or an unknown cause that a later release has stored.
     #[serde(other)]
     Failed,
 }
@@ -38,7 +41,7 @@ impl Cause {
         Self::Failed,
     ];
 
-    /// Value of the label `reason`.
+    /// Value of the label `reason` of the metric `dapr_sentry_issuer_problem`.
     pub fn reason(self) -> &'static str {
         match self {
             Self::Unavailable => "unavailable",
@@ -61,7 +64,7 @@ pub struct Failure {
 }
 
 impl Failure {
-    /// The message becomes one short line.
+    /// Creates a failure. The message is collapsed to a single line, and truncated to `MAX_CHARS`.
     pub fn new(cause: Cause, message: impl std::fmt::Display) -> Self {
         let message = message.to_string();
         let words = message.split(|letter: char| letter.is_whitespace() || letter.is_control());

@@ -1,4 +1,5 @@
-//! Approves the certificate of an authenticated caller.
+//! Turns the request of an authenticated caller into the content of its certificate: checks the CSR, and builds the
+//! SPIFFE ID and the DNS names.
 
 use identity::{AppId, Namespace, SpiffeId, TrustDomain};
 
@@ -8,20 +9,20 @@ use super::identity_request::IdentityRequest;
 use super::images::Images;
 use crate::core::keys::PublicKey;
 
-/// What the validator knows about the caller.
+/// What the token validator has found out about the caller.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Caller {
-    /// Trust domain for its certificate.
+    /// The trust domain that the caller's certificate gets.
     pub trust_domain: TrustDomain,
-    /// `None` if the validator does not know it.
+    /// Name of the caller's service account; `None` if the validator does not know it.
     pub service_account: Option<String>,
-    /// `None` if the validator does not know it.
+    /// Name of the caller's pod; `None` if the validator does not know it.
     pub pod: Option<String>,
     pub images: Images,
 }
 
 impl Caller {
-    /// A caller that is not known as a pod.
+    /// A caller of which only the trust domain is known, and no pod.
     pub fn in_trust_domain(trust_domain: TrustDomain) -> Self {
         Self { trust_domain, service_account: None, pod: None, images: Images::Unknown }
     }

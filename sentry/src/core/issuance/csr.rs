@@ -6,11 +6,11 @@ use x509_parser::prelude::FromDer;
 
 use crate::core::keys::{KeyError, PublicKey};
 
-/// Far above the size of a normal request; one with an RSA-8192 key has about 3 KiB. Requests with a subject of 16 KiB
-/// are still accepted.
+/// Max size of a CSR in PEM. A normal one is far smaller: with an RSA-8192 key it has about 3 KiB. The limit still
+/// admits requests with a subject of 16 KiB.
 const MAX_PEM_BYTES: usize = 64 * 1024;
 
-/// Why a CSR is refused. The texts are upstream's.
+/// Why a CSR is refused. The messages are those of upstream's sentry.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CsrError {
     #[error("invalid certificate signing request")]
@@ -22,7 +22,7 @@ pub enum CsrError {
     Signature(#[source] KeyError),
 }
 
-/// Reads the first PEM block.
+/// Parses the CSR in the first PEM block, verifies its signature, and returns its public key.
 pub fn read(pem: &[u8]) -> Result<PublicKey, CsrError> {
     if pem.len() > MAX_PEM_BYTES {
         return Err(unreadable(format!("{} bytes, allowed are {MAX_PEM_BYTES}", pem.len())));

@@ -1,7 +1,9 @@
-//! DNS names in the certificates of three control-plane services.
+//! The DNS names (SANs) in the certificates of the injector, the operator and the scheduler. All other certificates
+//! have only a SPIFFE ID.
 
 use identity::{ControlPlaneService, SpiffeId};
 
+/// The facts about the cluster from which the DNS names are built.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClusterNames {
     /// Sentry's own SPIFFE ID, with trust domain and namespace of the control plane.
@@ -10,7 +12,8 @@ pub struct ClusterNames {
     pub cluster_domain: String,
 }
 
-/// Empty for identities outside the control plane.
+/// The DNS names for the certificate of `id`. Empty unless it is the injector, operator or scheduler, in sentry's own
+/// trust domain and namespace.
 pub fn dns_names(cluster_names: &ClusterNames, id: &SpiffeId) -> Vec<String> {
     if !id.shares_namespace_with(&cluster_names.sentry) {
         return Vec::new();
@@ -18,7 +21,8 @@ pub fn dns_names(cluster_names: &ClusterNames, id: &SpiffeId) -> Vec<String> {
     names_of(ControlPlaneService::from_app_id(id.app_id().as_str()), cluster_names)
 }
 
-/// All names that a replica may sign, also one that does not find the cluster's domain.
+/// Every DNS name that any replica of sentry may put into a certificate. This includes the scheduler's names with the
+/// trust domain as their suffix, which a replica uses if it cannot find the cluster's domain.
 pub fn all_dns_names(cluster_names: &ClusterNames) -> Vec<String> {
     let unknown =
         ClusterNames { cluster_domain: cluster_names.sentry.trust_domain().to_string(), ..cluster_names.clone() };

@@ -11,13 +11,14 @@ const MAX_APP_ID_BYTES: usize = 64;
 pub struct IdentityRequest<'a> {
     pub app_id: &'a str,
     pub namespace: &'a str,
-    /// Empty selects the default.
+    /// The requested trust domain; empty means `public`.
     pub trust_domain: &'a str,
     pub csr: &'a [u8],
 }
 
 impl IdentityRequest<'_> {
-    /// Returns the requested trust domain, or an error that names all faults.
+    /// Validates the fields, and returns the requested trust domain. If app id, namespace or CSR are missing or
+    /// malformed, the error lists all of these problems.
     pub fn check(&self) -> Result<TrustDomain, Refusal> {
         let faults: Vec<&str> = [
             (self.app_id.is_empty(), "parameter app-id cannot be empty"),

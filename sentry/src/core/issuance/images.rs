@@ -1,34 +1,36 @@
-//! The images of a pod, as its certificates list them (docs/compatibility/sentry.md#images).
+//! The list of a pod's container images, which sentry puts into an extension of the pod's certificates
+//! (docs/compatibility/sentry.md#images).
 
 use std::sync::Arc;
 
 use serde::Serialize;
 
-/// Largest size of the list, which is enough for some 35 containers. A tenant chooses the size, and the list is part of
-/// the pod cache and of every handshake.
+/// Max size of the list as JSON, which is enough for about 35 containers. It needs a limit because a tenant controls
+/// its size, and it is kept in the pod cache and sent in every handshake.
 pub const MAX_BYTES: usize = 8 * 1024;
 /// Name of the sidecar's container.
 const SIDECAR: &str = "daprd";
-/// Characters that Go's JSON escapes although it need not.
+/// Characters that Go's JSON encoder escapes although JSON does not require it, each with its escape sequence.
 const GO_ESCAPES: [(char, &str); 5] =
     [('<', r"\u003c"), ('>', r"\u003e"), ('&', r"\u0026"), ('\u{2028}', r"\u2028"), ('\u{2029}', r"\u2029")];
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub enum Images {
-    /// The caller is no pod, or has no containers.
+    /// The caller is not a pod, or has no containers.
     #[default]
     Unknown,
     Json(Arc<str>),
-    /// Over [`MAX_BYTES`]. The certificate then lists none, because a part of the list would pass for all of it.
+    /// The list exceeds [`MAX_BYTES`]. The certificate then lists no images, because a truncated list would be mistaken
+    /// for a complete one.
     TooLarge,
 }
 
-/// A container that runs as long as its pod.
+/// A long-running container of a pod: a regular container or a native sidecar.
 #[derive(Debug, Clone, Copy)]
 pub struct Container<'a> {
     pub name: &'a str,
     pub image: &'a str,
-    /// `imageID` of its status; empty before it has started.
+    /// `imageID` from the container's status; empty before the container has started.
     pub image_id: &'a str,
 }
 
@@ -53,7 +55,7 @@ impl Images {
         if json.len() > MAX_BYTES { Self::TooLarge } else { Self::Json(json.into()) }
     }
 
-    /// `None` if the certificate lists no images.
+    /// The list as JSON; `None` if the certificate lists no images.
     pub fn json(&self) -> Option<&str> {
         match self {
             Self::Json(json) => Some(json),

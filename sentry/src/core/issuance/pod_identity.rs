@@ -1,4 +1,4 @@
-//! Determines the identity that a pod may have, from its token and its object.
+//! Decides which identity a pod may have, from the TokenReview of its service account token and from its Pod object.
 
 use std::str::FromStr;
 
@@ -14,12 +14,12 @@ use super::refusal::Refusal;
 #[derive(Debug, Clone, Default)]
 pub struct Review {
     pub authenticated: bool,
-    /// Empty if there is none.
+    /// The error that the API server reports for the token; empty if there is none.
     pub error: String,
     /// The requested audiences that the token has. Empty if the API server does not check audiences.
     pub audiences: Vec<String>,
     pub username: String,
-    /// `None` if the API server does not report the pod.
+    /// The pod that the token is bound to; `None` if the API server does not report it.
     pub pod: Option<BoundPod>,
 }
 
@@ -27,12 +27,13 @@ pub struct Review {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct BoundPod {
     pub name: String,
-    /// Empty if it is unknown.
+    /// The pod's UID; empty if it is unknown.
     pub uid: String,
 }
 
 impl BoundPod {
-    /// False if `pod`, which has the same name, has another UID.
+    /// Whether `pod`, which was looked up by name, is the pod of the token and not another one with the same name.
+    /// Compares the UIDs, and returns true if either is unknown.
     pub fn is(&self, pod: &Pod) -> bool {
         self.uid.is_empty() || pod.uid.is_empty() || self.uid == pod.uid
     }
@@ -45,7 +46,8 @@ pub struct ServiceAccount {
 }
 
 impl ServiceAccount {
-    /// `expected`: the requested audiences.
+    /// Returns the service account that a TokenReview has authenticated. If the review reports audiences, one of them
+    /// must be among the `expected` ones.
     pub fn of_review(review: &Review, expected: &[String]) -> Result<Self, Refusal> {
         if !review.error.is_empty() {
             return Err(Refusal::InvalidToken(review.error.clone()));
@@ -92,13 +94,14 @@ pub fn bound_pod(review: &Review, token: &str) -> Result<BoundPod, Refusal> {
         return Err(Refusal::NoPodClaim);
     }
     if !pod.name.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.')) {
-        // Prevents that such a name becomes part of a request path.
+        // No real pod has such a name, and it must not become part of the path of a request to the API server.
         return Err(Refusal::NoSuchPod);
     }
     Ok(pod)
 }
 
-/// Accepts the claims as a compact JWS or as a bare JSON object.
+/// Reads the pod from the token's claims, without verifying the signature. The token may be a compact JWS or a bare
+/// JSON object.
 fn claimed_pod(token: &str) -> Result<BoundPod, Refusal> {
     let unreadable = |reason: String| Refusal::UnreadableToken(reason);
     let claims: Claims = if token.trim_start().starts_with('{') {
@@ -160,7 +163,7 @@ pub fn check_identity(
     control_plane_namespace: &str,
 ) -> Result<TrustDomainSource, Refusal> {
     if !bound.is(pod) {
-        // Another pod has the name of the token's pod, which is gone.
+        // The token's pod is gone, and another pod now has its name.
         return Err(Refusal::NoSuchPod);
     }
     if account.namespace != requested.namespace {
@@ -176,6 +179,8 @@ pub fn check_identity(
     Ok(source)
 }
 
+/// The app id that the pod is entitled to, and where its trust domain comes from. The `requested` app id matters only
+/// for the scheduler, which may also have placement's.
 fn expected_identity(
     pod: &Pod,
     requested: &str,
@@ -198,7 +203,7 @@ fn expected_identity(
         };
         return Ok((service.app_id_str().into(), TrustDomainSource::ControlPlane));
     }
-    // The injector gives the sidecar the same app id.
+    // Without the annotation, the app id is the pod's name. The injector uses the same default for the sidecar.
     let app_id = pod.app_id.clone().filter(|id| !id.is_empty()).unwrap_or_else(|| pod.name.clone());
     let source = match pod.config.as_deref() {
         None | Some("") => TrustDomainSource::Public,
@@ -207,7 +212,7 @@ fn expected_identity(
     Ok((app_id, source))
 }
 
-/// Parses the trust domain of the pod's Configuration, which may be empty.
+/// Parses the trust domain that the pod's Configuration names. An empty text means `public`.
 pub fn configured_trust_domain(found: &str) -> Result<TrustDomain, Refusal> {
     if found.is_empty() {
         return Ok(TrustDomain::public());

@@ -1,4 +1,5 @@
-//! The fields of the certificates that sentry creates with rcgen: leaf, issuer, root, and the copy of a root.
+//! The fields and extensions of the certificates that sentry creates with rcgen: leaf, issuer, root, and the
+//! cross-signed copy of a root.
 //!
 //! Nothing of a CSR except its public key gets into a certificate.
 
@@ -14,10 +15,10 @@ use super::validity::Validity;
 use crate::core::bundle::ca_certificate::CaCertificate;
 use crate::core::keys::PublicKey;
 
-/// Dapr's extension, below the enterprise number of the CNCF.
+/// OID of Dapr's extension that lists a pod's images. It is below the enterprise number of the CNCF.
 const IMAGES: &[u64] = &[1, 3, 6, 1, 4, 1, 57683, 100, 1];
 
-/// Common name of an issuer from an external authority. Policies of users name it.
+/// Common name of an issuer from an external authority. Users pin this name in their OpenBao policies.
 pub const ISSUER_NAME: &str = "dapr-sentry";
 
 /// Random bytes of a serial number.
@@ -35,10 +36,10 @@ pub struct Leaf<'a> {
     pub serial: Serial,
 }
 
-/// Certificate of a CA.
+/// The fields of a CA certificate that sentry creates: a root or an issuer.
 #[derive(Debug)]
 pub struct Authority<'a> {
-    /// The only part of the subject.
+    /// The organization (O), which is the only attribute of the subject.
     pub organization: &'a str,
     pub key: &'a PublicKey,
     pub validity: Validity,
@@ -54,7 +55,8 @@ pub enum Role {
 }
 
 impl Leaf<'_> {
-    /// Fails if a name is not ASCII. The subject is empty, so rcgen makes the SAN critical (RFC 5280 4.2.1.6).
+    /// The rcgen parameters of the leaf. Fails if a name is not ASCII. The subject is empty, so rcgen makes the SAN
+    /// extension critical (RFC 5280 4.2.1.6).
     pub fn params(&self) -> Result<CertificateParams, rcgen::Error> {
         let mut params = params(self.serial, self.validity);
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
@@ -73,7 +75,8 @@ impl Leaf<'_> {
 }
 
 impl Authority<'_> {
-    /// As in upstream, there is no authority key id, and the organization is a `PrintableString` if possible.
+    /// The rcgen parameters of the CA certificate. As in upstream, there is no authority key id, and the organization
+    /// is a `PrintableString` if possible.
     pub fn params(&self) -> CertificateParams {
         let mut params = params(self.serial, self.validity);
         let name = self.organization.try_into().map_or_else(|_| self.organization.into(), DnValue::PrintableString);
@@ -88,7 +91,9 @@ impl Authority<'_> {
     }
 }
 
-/// A copy of `root` for another signer, except for its subject. It is valid until `not_after` at most.
+/// The rcgen parameters for a copy of `root` that another CA cross-signs. The copy has the key id and path length of
+/// `root`, and expires with it or at `not_after`, whichever is earlier. Its subject is left blank, and the caller sets
+/// it when signing.
 pub fn copy_of_root(root: &CaCertificate, not_after: i64, serial: Serial) -> CertificateParams {
     let validity = Validity { not_before: root.not_before, not_after: not_after.min(root.not_after) };
     let mut params = Authority { organization: "", key: &root.key, validity, serial, role: Role::Root }.params();
@@ -101,7 +106,8 @@ pub fn copy_of_root(root: &CaCertificate, not_after: i64, serial: Serial) -> Cer
     params
 }
 
-/// The PEM of a CSR for an external authority, which adds the extensions of a CA itself.
+/// Creates the PEM of a CSR that asks an external authority for an issuer certificate. It has no extensions, because
+/// the authority adds those of a CA itself.
 pub fn issuer_request(key: &impl SigningKey) -> Result<String, rcgen::Error> {
     let mut params = CertificateParams::default();
     params.distinguished_name = DistinguishedName::new();

@@ -1,6 +1,7 @@
-//! Why a caller does not get the identity that it requested. The texts are upstream's.
+//! Why a caller does not get the identity that it requested. Where upstream's sentry has the same error, the message is
+//! the same.
 
-/// Far above the size of a valid token.
+/// Max size of a caller's token. Valid tokens are far smaller.
 pub const MAX_TOKEN_BYTES: usize = 64 << 10;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -15,7 +16,7 @@ pub enum Refusal {
     /// The TokenReview contains an error.
     #[error("invalid token: {0}")]
     InvalidToken(String),
-    /// The token has another audience.
+    /// The token was issued for an audience other than sentry.
     #[error("token has the audience {found}, which is not sentry's")]
     Audience { found: String },
     /// The TokenReview says that the token is not authenticated.
@@ -30,10 +31,10 @@ pub enum Refusal {
     NoPodClaim,
     #[error("failed to get pod of identity")]
     NoSuchPod,
-    /// The token belongs to another namespace than the requested one.
+    /// The token's namespace differs from the requested one.
     #[error("namespace mismatch; received namespace: {0}")]
     Namespace(String),
-    /// The pod has another service account than the token.
+    /// The pod's service account differs from the token's.
     #[error("pod service account mismatch")]
     ServiceAccount,
     /// A pod with the annotation `dapr.io/control-plane` runs outside the control plane's namespace.
@@ -45,12 +46,13 @@ pub enum Refusal {
     /// A control-plane pod has the annotation `dapr.io/app-id`.
     #[error("control plane service '{0}' cannot have annotation 'dapr.io/app-id'")]
     ControlPlaneWithAppId(String),
-    /// A token that was verified with a JWKS names a service of the control plane.
+    /// The request to the `jwks` validator is for an identity in the control plane's trust domain and namespace, and
+    /// the option `allowControlPlaneIdentities` is off.
     #[error(
         "the jwks validator may not vouch for identities of the control plane; its option allowControlPlaneIdentities allows it"
     )]
     ControlPlaneByKeySet,
-    /// The pod has another app id than the requested one.
+    /// The pod's app id differs from the requested one.
     #[error("app-id mismatch. expected: {expected}, received: {received}")]
     AppId { expected: String, received: String },
     /// The Configuration that the pod names does not exist.

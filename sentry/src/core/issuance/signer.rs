@@ -1,8 +1,9 @@
-//! Signs certificates with the stored issuer, which may be a user's.
+//! Signs certificates with the stored issuer, which a user may have created with any subject.
 //!
-//! The field `issuer` must have the bytes of the signer's subject (docs/compatibility/sentry.md#issuer-names), but rcgen
-//! keeps one value of each attribute type, which changes a name such as `DC=com, DC=example, CN=CA`. So rcgen encodes the
-//! certificate, and this field is replaced before it is signed.
+//! A certificate's `issuer` field must equal the signer's subject byte for byte
+//! (docs/compatibility/sentry.md#issuer-names). But rcgen keeps only one value of each attribute type, which changes a
+//! name such as `DC=com, DC=example, CN=CA`. So rcgen only encodes the certificate, and this module replaces the
+//! `issuer` field before it signs.
 
 use rcgen::{CertificateParams, Error, Issuer, KeyIdMethod, PublicKeyData, SignatureAlgorithm, SigningKey};
 
@@ -13,17 +14,17 @@ const ISSUER: usize = 3;
 /// Position of `subject`: after issuer and validity.
 const SUBJECT: usize = 5;
 
-/// Fields of the signer that a certificate repeats.
+/// The fields of a CA certificate that are copied into each certificate that the CA signs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Signer {
-    /// Encoded as in the signer's certificate.
+    /// The CA's subject in DER, exactly as in its certificate.
     pub subject: Vec<u8>,
-    /// `None` if the signer's certificate has none.
+    /// The CA's subject key identifier; `None` if its certificate has none.
     pub key_id: Option<Vec<u8>>,
 }
 
 impl Signer {
-    /// Returns the DER of a certificate for the key `subject`. `key`: that of this signer.
+    /// Signs a certificate for the public key `subject`, and returns it in DER. `key` is the CA's private key.
     pub fn sign(
         &self,
         params: CertificateParams,
@@ -33,7 +34,7 @@ impl Signer {
         self.sign_named(params, None, subject, key)
     }
 
-    /// The same with the encoded `name` as its subject, if there is one.
+    /// Like [`Self::sign`], but if `name` is given, these DER bytes replace the subject in `params`.
     pub fn sign_named(
         &self,
         mut params: CertificateParams,
@@ -58,6 +59,7 @@ impl Signer {
     }
 }
 
+/// Splits a DER SEQUENCE into the DER of its elements.
 fn fields(sequence: &[u8]) -> Result<Vec<Vec<u8>>, Error> {
     #[expect(clippy::redundant_closure_for_method_calls, reason = "the method alone has too few lifetimes")]
     let fields = yasna::parse_der(sequence, |reader| reader.collect_sequence_of(|field| field.read_der()));
@@ -68,7 +70,8 @@ fn sequence(fields: &[Vec<u8>]) -> Vec<u8> {
     yasna::construct_der(|writer| writer.write_sequence(|writer| writer.next().write_der(&fields.concat())))
 }
 
-/// Saves the time for a signature that would be discarded.
+/// Wraps a key so that rcgen gets an empty signature from it. The certificate is changed and signed afterwards, so a
+/// real signature at that point would be wasted work.
 struct NoSignature<K>(K);
 
 impl<K: PublicKeyData> PublicKeyData for NoSignature<K> {

@@ -1,19 +1,19 @@
-//! Validity of a leaf.
+//! Computes NotBefore and NotAfter of a leaf certificate.
 //!
-//! A leaf never outlives its issuer or root. A sidecar renews at the midpoint between NotBefore and NotAfter, or at
-//! once if that has passed. So NotBefore lies back by at most half of the remaining time, which keeps the midpoint in
-//! the future. NotAfter is earlier by a random part of up to a tenth of the lifetime, so that sidecars that started
-//! together do not renew together.
+//! A leaf never outlives its issuer or root. NotBefore is backdated by the allowed clock skew, but by at most half of
+//! the leaf's remaining lifetime. That keeps the midpoint between NotBefore and NotAfter in the future: a sidecar
+//! renews at that midpoint, or at once if it has passed. The lifetime is shortened by a random jitter of up to 10 %, so
+//! that sidecars that started together do not renew together.
 
 use std::time::Duration;
 
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
-/// If the issuer is valid for less than this, no leaf is signed. It could not be renewed in time, and its sidecar would
-/// send requests in a loop.
+/// Min remaining validity of the issuer chain for signing a leaf, in seconds. A leaf with a shorter life could not be
+/// renewed in time, and its sidecar would send requests in a loop.
 pub const MIN_REMAINING_SECS: i64 = 120;
-/// Part of the lifetime by which NotAfter may be earlier.
+/// Max jitter, as the fraction by which a leaf's lifetime may be shortened.
 const SPREAD: f64 = 0.1;
 /// Longest allowed lifetime of a leaf: ten years.
 const MAX_TTL: Duration = Duration::from_hours(87_600);
@@ -42,7 +42,8 @@ impl Default for Lifetimes {
 }
 
 impl Lifetimes {
-    /// Checks the settings of the Configuration.
+    /// Validates `workloadCertTTL` (1 s to ten years) and `allowedClockSkew` (above zero, at most a day) of the
+    /// Configuration.
     pub fn try_new(ttl: Duration, skew: Duration) -> Result<Self, LifetimeError> {
         if ttl < Duration::from_secs(1) || ttl > MAX_TTL {
             return Err(LifetimeError { field: "workloadCertTTL", found: ttl, allowed: "1s to 87600h" });
@@ -64,7 +65,7 @@ impl Lifetimes {
     }
 }
 
-/// Unix seconds in RFC 3339.
+/// Formats Unix seconds as an RFC 3339 timestamp.
 pub fn date(unix: i64) -> String {
     let date = OffsetDateTime::from_unix_timestamp(unix).ok().and_then(|date| date.format(&Rfc3339).ok());
     date.unwrap_or_else(|| unix.to_string())
@@ -80,12 +81,12 @@ pub struct Validity {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("the issuer or its root expires in {remaining_secs}s, too soon to sign under it")]
 pub struct IssuerExpiring {
-    /// Negative if the issuer has ended.
+    /// Seconds until the issuer chain expires; negative if it has expired.
     pub remaining_secs: i64,
 }
 
-/// Validity of a leaf that is signed at `now`. `chain_not_after`: end of the issuer and its root. `random`: a number in
-/// [0, 1) that determines by how much the leaf is shortened.
+/// Computes the validity of a leaf that is signed at `now`. `chain_not_after` is when the issuer or its root expires,
+/// whichever is earlier. `random`, between 0 and 1, selects the jitter.
 pub fn leaf_validity(
     lifetimes: Lifetimes,
     now: i64,

@@ -6,7 +6,7 @@ use aws_lc_rs::signature::{self, EcdsaKeyPair, EcdsaSigningAlgorithm, Ed25519Key
 
 use super::public::{KeyType, PublicKey, pem_block, rsa_public_key, strip_zeros};
 
-/// Why a private key is refused. The texts are upstream's, where upstream has one.
+/// Why a private key is refused. Where upstream's sentry has the same error, the message is the same.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum PrivateKeyError {
     #[error("key is not PEM encoded")]

@@ -1,7 +1,7 @@
 //! Public keys and signatures: Ed25519, ECDSA on P-256, P-384 and P-521, and RSA.
 //!
-//! A [`PublicKey`] is built from its numbers and never copied from the caller's encoding, so certificates contain only
-//! the canonical form. One function verifies all signatures, of CSRs and of certificates.
+//! A [`PublicKey`] is rebuilt from the key's components, and never copied from the caller's encoding, so certificates
+//! contain only the canonical form. [`PublicKey::verify`] checks the signatures of both CSRs and certificates.
 
 use aws_lc_rs::signature::{self, UnparsedPublicKey, VerificationAlgorithm};
 use rustls_pki_types::alg_id;
@@ -51,7 +51,8 @@ pub enum KeyError {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PublicKey {
     pub(super) key_type: KeyType,
-    /// Content of the BIT STRING: the point, the `RSAPublicKey` or the 32 bytes of an Ed25519 key.
+    /// Content of the BIT STRING in the `SubjectPublicKeyInfo`: the curve point, the `RSAPublicKey`, or the 32 bytes of
+    /// an Ed25519 key.
     pub(super) bits: Vec<u8>,
 }
 
@@ -67,7 +68,7 @@ impl PublicKey {
         }
     }
 
-    /// `bits`: 32 bytes.
+    /// Creates an Ed25519 key from its 32 raw bytes.
     pub fn ed25519(bits: &[u8]) -> Result<Self, KeyError> {
         if bits.len() != 32 {
             return Err(malformed(KeyType::Ed25519, "not 32 bytes"));
@@ -75,7 +76,7 @@ impl PublicKey {
         Ok(Self { key_type: KeyType::Ed25519, bits: bits.to_vec() })
     }
 
-    /// `bits`: an uncompressed point.
+    /// Creates an ECDSA key from an uncompressed curve point. Only the length and the format byte are checked.
     pub fn ecdsa(key_type: KeyType, bits: &[u8]) -> Result<Self, KeyError> {
         let coordinate = match key_type {
             KeyType::P256 => 32,
@@ -96,7 +97,7 @@ impl PublicKey {
         Self::from_rsa_parts(key.modulus, key.exponent)
     }
 
-    /// Both numbers are big-endian.
+    /// Creates an RSA key from its big-endian modulus and exponent.
     pub fn from_rsa_parts(modulus: &[u8], exponent: &[u8]) -> Result<Self, KeyError> {
         let modulus = strip_zeros(modulus);
         let bits = modulus.len() * 8 - modulus.first().map_or(0, |byte| byte.leading_zeros() as usize);
@@ -114,12 +115,12 @@ impl PublicKey {
         self.key_type
     }
 
-    /// Content of the BIT STRING.
+    /// The raw key, as it appears in the BIT STRING of a `SubjectPublicKeyInfo`.
     pub fn bits(&self) -> &[u8] {
         &self.bits
     }
 
-    /// Modulus and exponent; `None` for other keys.
+    /// The big-endian modulus and exponent of an RSA key; `None` for other keys.
     pub fn rsa_parts(&self) -> Option<(Vec<u8>, Vec<u8>)> {
         let Ok((_, ParsedRsa { modulus, exponent })) = ParsedRsa::from_der(&self.bits) else {
             return None;
@@ -127,7 +128,7 @@ impl PublicKey {
         (self.key_type == KeyType::Rsa).then(|| (strip_zeros(modulus).to_vec(), strip_zeros(exponent).to_vec()))
     }
 
-    /// Fails if the algorithm does not match the key.
+    /// Verifies the `signature` of `message`. Also fails if `algorithm` is not accepted for this type of key.
     pub fn verify(
         &self,
         algorithm: &AlgorithmIdentifier<'_>,
@@ -190,7 +191,7 @@ fn curve(algorithm: &AlgorithmIdentifier<'_>) -> Result<KeyType, KeyError> {
     }
 }
 
-/// `None` if signatures with this algorithm are not accepted for the key.
+/// The verification algorithm for a signature algorithm's OID; `None` if it is not accepted for this type of key.
 fn verification(key_type: KeyType, oid: &str) -> Option<&'static dyn VerificationAlgorithm> {
     const SHA256: &str = "1.2.840.10045.4.3.2";
     const SHA384: &str = "1.2.840.10045.4.3.3";
@@ -213,7 +214,8 @@ fn verification(key_type: KeyType, oid: &str) -> Option<&'static dyn Verificatio
     })
 }
 
-/// `None` unless the parameters are exactly those that peers accept.
+/// The verification algorithm for an RSASSA-PSS signature; `None` unless its parameters are exactly those that peers
+/// accept.
 fn pss_verification(algorithm: &AlgorithmIdentifier<'_>) -> Option<&'static dyn VerificationAlgorithm> {
     let schemes: [(_, &'static dyn VerificationAlgorithm); 3] = [
         (alg_id::RSA_PSS_SHA256, &signature::RSA_PSS_2048_8192_SHA256),
@@ -228,7 +230,7 @@ fn pss_verification(algorithm: &AlgorithmIdentifier<'_>) -> Option<&'static dyn 
     })
 }
 
-/// A PEM block with line feeds, as in Go and openssl.
+/// Encodes a PEM block with LF line endings, as Go and openssl do.
 pub fn pem_block(tag: &str, der: impl Into<Vec<u8>>) -> String {
     let config = pem::EncodeConfig::new().set_line_ending(pem::LineEnding::LF);
     pem::encode_config(&pem::Pem::new(tag, der), config)

@@ -1,4 +1,8 @@
-//! The facts from which the next step of a rotation is decided, and the results.
+//! The inputs and outputs of the decision about a root rotation's next step.
+//!
+//! A rotation first publishes a new root beside the old one (phase Announce), and then signs with the new issuer (phase
+//! Sign). A rotation to or from the root of an external authority, such as OpenBao, is called a *move*. Points in time
+//! are Unix seconds.
 
 use serde::{Deserialize, Serialize};
 
@@ -13,14 +17,14 @@ pub const RENEW: &str = "renew";
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Phase {
-    /// Both anchors are published, and the old issuer signs.
+    /// The old and the new root are both published as trust anchors, and the old issuer still signs.
     Announce,
     /// The new issuer signs.
     Sign,
 }
 
 impl Phase {
-    /// Value of the label `phase`.
+    /// Value of the label `phase` of the metric `dapr_sentry_root_rotation_phase`.
     pub fn name(self) -> &'static str {
         match self {
             Self::Announce => "announce",
@@ -29,61 +33,64 @@ impl Phase {
     }
 }
 
-/// Times in seconds.
+/// The configuration that affects a rotation. Durations are in seconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Settings {
-    /// How long before its end a CA that sentry created is replaced; 0 for never.
+    /// How long before its expiry a CA that sentry created is rotated automatically; 0 for never.
     pub before: i64,
-    /// Time for a new root to reach all replicas, the injector and the control plane.
+    /// Time that a new root is given to reach all replicas, the injector and the control plane, before its issuer
+    /// signs.
     pub settle: i64,
     /// Longest lifetime of a leaf.
     pub ttl: i64,
-    /// Whether the user names an external authority.
+    /// Whether an external authority is configured.
     pub is_external: bool,
-    /// Whether a move may cut off the sidecars that have only the old root.
+    /// Whether a move may proceed even if that breaks the connections of sidecars that trust only the old root.
     pub allows_outage: bool,
 }
 
-/// The new root, for the search of pods that still need the old one.
+/// Describes the new root, in order to find the pods that do not trust it yet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct NewRoot {
     pub id: CertificateId,
-    /// When the new root had reached everybody who reads the published anchors; `None` before. Needed for pods whose
-    /// anchors cannot be seen.
+    /// The time from which a starting process is sure to read the new root; `None` if that time is not known yet. A pod
+    /// whose spec does not show its anchors is judged by comparing its start time with this.
     pub published: Option<i64>,
 }
 
-/// Number of pods that have only the old anchor.
+/// Number of pods that trust only the old root.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PodCount {
-    /// Some sidecars cannot be seen.
+    /// Sentry cannot count them, because sidecars may run outside the cluster or the pods cannot be listed.
     Unknown,
     Known(usize),
 }
 
+/// What began a rotation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Trigger {
     Command,
-    /// The CA ends soon.
+    /// The CA expires soon.
     Expiry,
-    /// The user names another authority, or none any more. It is stored as a command, which earlier releases know.
+    /// The user has configured an external authority with another root, or has removed the authority. This is stored as
+    /// `command`, so that earlier releases can parse it.
     #[serde(rename(serialize = "command"))]
     Move,
 }
 
-/// Why a CA that ends soon is not replaced.
+/// Why a CA that expires soon is not rotated automatically.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Blocked {
-    /// A path length does not allow a new CA below the old issuer.
+    /// A path length constraint leaves no room for the new root and issuer below the old issuer.
     PathLength,
-    /// Sentry did not create the CA, or it is also stored elsewhere, such as in Helm values, and would be written
-    /// again. Only a command replaces it.
+    /// Sentry did not create the CA, or the CA is also stored elsewhere, such as in Helm values, and would be written
+    /// back. Only the user's command `start` rotates it.
     UserCa,
 }
 
 impl Blocked {
-    /// Value of the label `reason`.
+    /// Value of the label `reason` of the metric `dapr_sentry_root_rotation_blocked`.
     pub fn reason(self) -> &'static str {
         match self {
             Self::PathLength => "path_length",
@@ -92,92 +99,100 @@ impl Blocked {
     }
 }
 
-/// What a write changes.
+/// What a step of the rotation changes, for Events and the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Change {
     /// A new root was created, and is published beside the old one.
     Announced(Trigger),
     /// The new issuer signs from now on.
     Signing,
-    /// The same, and there may be pods with only the old root, which do not accept its certificates.
+    /// The new issuer signs from now on, but its chain does not lead to the old root. There may be pods that trust only
+    /// the old root, and these refuse its certificates.
     SigningUnbridged,
     /// The old root was removed.
     Retired {
         /// Pods that still had only the old root.
         left: PodCount,
-        /// Whether the root was removed although there may be such pods.
+        /// Whether the root was removed although pods or unexpired certificates may still have needed it.
         forced: bool,
     },
     /// The rotation has ended, and the old root stays among the anchors.
     Kept {
-        /// Pods that still had only the old root when it expired.
+        /// Pods that still had only the old root when the rotation ended.
         left: PodCount,
     },
-    /// A user retired the roots of earlier rotations.
+    /// The user has retired the old roots of earlier rotations.
     FormerRetired,
     /// A user cancelled the rotation before the new issuer signed.
     Cancelled,
-    /// The announced root was removed, because the settings do not name it any more.
+    /// The announced root was withdrawn, because the configuration no longer asks for it.
     TakenBack,
-    /// Nobody renews the issuer, so the rotation ends at this time at the latest.
+    /// The issuer's authority is no longer configured, so nobody renews the issuer. The rotation will be cut short at
+    /// this time, so that the next move can begin.
     GivesWayAt(i64),
-    /// The issuer is renewed again.
+    /// The issuer's authority is configured again, so the deadline of `GivesWayAt` no longer applies.
     Resumed,
-    /// The rotation has ended for the sake of the next move, and the old root stays among the anchors.
+    /// The rotation was cut short so that the next move can begin. The old root stays among the anchors.
     GaveWay,
     /// Somebody else changed the bundle or the state, which ended the rotation.
     Abandoned,
-    /// A command was refused.
+    /// The user's command was refused, for this reason.
     Refused(&'static str),
 }
 
 /// The next action of a rotation.
 #[derive(Debug, PartialEq)]
 pub enum Step {
+    /// Change nothing.
     Stay,
-    /// Create a successor and store the result of [`super::announce`].
+    /// Create a new CA, and store the result of [`super::announce`].
     Begin(Trigger),
+    /// Store this snapshot, and report the change.
     Write(Box<Snapshot>, Change),
 }
 
 /// State of a rotation and the next action.
 #[derive(Debug, PartialEq)]
 pub struct Plan {
-    /// `None` if no rotation is in progress.
+    /// The current phase; `None` if no rotation is in progress.
     pub phase: Option<Phase>,
-    /// `None` if no rotation is in progress.
+    /// The new root; `None` if no rotation is in progress.
     pub root: Option<NewRoot>,
     pub old_anchor_pods: PodCount,
-    /// Why no rotation begins although the CA ends soon.
+    /// Why no rotation begins although the CA expires soon.
     pub blocked: Option<Blocked>,
-    /// End of the old CA, if pods may have only its anchor.
+    /// When pods that trust only the old root stop accepting new certificates. `None` if there are certainly no such
+    /// pods.
     pub needed_until: Option<i64>,
-    /// The same, if that is soon.
+    /// The value of `needed_until` once that is at most 14 days away, and users must be warned.
     pub breaks_at: Option<i64>,
     pub step: Step,
 }
 
-/// The facts for a decision. The bundle is valid, and the ConfigMap matches it.
+/// Everything that the next step is decided from. The caller ensures that the bundle is valid, and that the ConfigMap
+/// matches it.
 #[derive(Debug, Clone, Copy)]
 pub struct View<'a> {
     pub snapshot: &'a Snapshot,
     pub bundle: &'a X509Bundle,
     pub settings: Settings,
-    /// The roots of the external authority, if one is named.
+    /// The roots that the user has pinned for the external authority; `None` if no authority is configured.
     pub pinned: Option<&'a PinnedRoots>,
     pub now: i64,
-    /// Whether an app may sign the histories of its workflows.
+    /// Whether an app may sign the histories of its workflows. The old root must then stay, so that these can still be
+    /// verified.
     pub has_signed_histories: bool,
 }
 
 impl View<'_> {
-    /// When a CA that the user has stored ends, if that is within 30 days.
+    /// The expiry of a CA that the user has provided, if that is at most 30 days away.
     pub fn near_end_of_users_ca(&self) -> Option<i64> {
         let is_users = !self.settings.is_external && !self.bundle.is_made_by_sentry();
         Some(self.bundle.chain_not_after()).filter(|end| is_users && end - self.now <= 30 * 24 * 3600)
     }
 
-    /// The user's command, unless it is for the external authority.
+    /// The user's pending command for the rotation. `None` for `renew` while an external authority is configured,
+    /// because the task that talks to that authority handles it.
     pub fn command(&self) -> Option<&str> {
         self.snapshot.rotation.command.as_deref().filter(|command| !self.settings.is_external || *command != RENEW)
     }

@@ -1,6 +1,6 @@
-//! Which URLs Go accepts, and so upstream's sentry.
+//! Validates URLs like Go's `net/url`, so that sentry accepts the same URLs in its flags as upstream's sentry.
 
-/// The error that Go's URL parser would report.
+/// The error that Go's URL parser would report for `url`; `None` if it would accept it.
 pub fn url_fault(url: &str) -> Option<&'static str> {
     if url.bytes().any(|byte| byte.is_ascii_control()) {
         return Some("invalid control character in URL");

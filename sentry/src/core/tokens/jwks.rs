@@ -1,6 +1,7 @@
 //! JSON Web Key Sets: parsing, comparing with a private key, and creating.
 //!
-//! Private members of a key are never read, so they are never published.
+//! The private fields of a JWK, such as `d`, are never parsed, so a key set that is serialized from these types cannot
+//! leak them.
 
 use std::fmt;
 
@@ -37,7 +38,7 @@ pub struct JwkSet {
     pub keys: Vec<Jwk>,
 }
 
-/// Why JWT material is refused. The texts are upstream's.
+/// Why a JWT signing key or a key set is refused. The messages are those of upstream's sentry.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum JwksError {
     #[error("failed to parse JWKS: {0}")]
@@ -55,7 +56,7 @@ pub enum JwksError {
 }
 
 impl JwkSet {
-    /// Accepts a single key as a set of one.
+    /// Parses a JWKS from JSON. A single JWK is accepted too, as a set of one.
     pub fn parse(json: &[u8]) -> Result<Self, JwksError> {
         let value: serde_json::Value =
             serde_json::from_slice(json).map_err(|error| JwksError::Unreadable(error.to_string()))?;
@@ -73,7 +74,7 @@ impl JwkSet {
 }
 
 impl Jwk {
-    /// `None` if sentry does not support the key.
+    /// Decodes the public key; `None` if it is malformed, or of a type that sentry does not support.
     pub fn public_key(&self) -> Option<PublicKey> {
         let field = |value: &Option<String>| URL_SAFE_NO_PAD.decode(value.as_ref()?.trim_end_matches('=')).ok();
         match self.kty.as_str() {
@@ -93,7 +94,7 @@ impl Jwk {
         }
     }
 
-    /// The key without `kid`, `use` and `alg`.
+    /// Encodes a public key as a JWK, without `kid`, `use` and `alg`.
     pub fn of(key: &PublicKey) -> Self {
         let encode = |bytes: &[u8]| Some(URL_SAFE_NO_PAD.encode(bytes));
         let mut jwk = Self {
@@ -131,7 +132,7 @@ impl Jwk {
         jwk
     }
 
-    /// JSON of the members that form the thumbprint (RFC 7638).
+    /// The canonical JSON that is hashed to get the key's thumbprint (RFC 7638).
     pub fn thumbprint_input(&self) -> String {
         let members = [
             ("crv", &self.crv),
@@ -148,7 +149,7 @@ impl Jwk {
         format!("{{{}}}", members.join(","))
     }
 
-    /// Whether the key is allowed for signatures.
+    /// Whether the key may be used for signatures: its `use` is `sig` or absent.
     pub fn may_sign(&self) -> bool {
         self.purpose.as_deref().is_none_or(|purpose| purpose == "sig")
     }
@@ -169,7 +170,8 @@ pub fn default_key_id(key: &PublicKey) -> String {
     STANDARD.encode(digest)
 }
 
-/// The JWT part of the trust bundle.
+/// The JWT part of the trust bundle: the key that signs tokens and the key set that verifies them, both as stored and
+/// as parsed.
 pub struct JwtBundle {
     pub key_pem: Vec<u8>,
     pub jwks_json: Vec<u8>,
@@ -190,7 +192,8 @@ impl PartialEq for JwtBundle {
 }
 
 impl JwtBundle {
-    /// Checks stored material. If `key_id` is set, the key set must have this key under that id.
+    /// Parses the stored signing key and key set, and checks that the set contains the key's public half. If `key_id`
+    /// is given, it must be there under that id.
     pub fn load(key_pem: Vec<u8>, jwks_json: Vec<u8>, key_id: Option<&str>) -> Result<Self, JwksError> {
         let key = PrivateKey::from_pem(&key_pem)?;
         let set = JwkSet::parse(&jwks_json)?;
@@ -201,7 +204,7 @@ impl JwtBundle {
         Ok(Self { key_pem, jwks_json, key, set })
     }
 
-    /// Creates the key set for a key.
+    /// Creates a bundle whose key set contains only the public half of `key`. The key id defaults to the thumbprint.
     pub fn of_key(key: PrivateKey, key_pem: Vec<u8>, key_id: Option<&str>, algorithm: &str) -> Self {
         let set = JwkSet {
             keys: vec![Jwk {

@@ -1,7 +1,8 @@
 //! Verifies a signed token with a key set.
 //!
-//! The token's `kid` selects the key, and the key determines the algorithm; `alg` in the token must match. Audience,
-//! subject and expiry are required, because a stolen token without an end could be used forever.
+//! The token's `kid` selects the key. The token's `alg` must suit the key's type, and must equal the key's `alg` if
+//! that is set. Audience, subject and expiry are required, because a stolen token without an expiry could be used
+//! forever.
 
 use aws_lc_rs::signature::{self, UnparsedPublicKey, VerificationAlgorithm};
 use base64::Engine as _;
@@ -23,7 +24,7 @@ pub struct Expected<'a> {
     pub subject: &'a str,
 }
 
-/// Why a token is refused. The texts contain what upstream's clients look for.
+/// Why a token is refused. The messages contain the phrases that upstream's clients look for.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum TokenError {
     #[error("failed to parse jws: {0}")]
@@ -70,7 +71,7 @@ enum Audiences {
     Many(Vec<String>),
 }
 
-/// `now`: Unix seconds.
+/// Verifies the token's signature with `keys`, and then its times, audience and subject. `now` is in Unix seconds.
 pub fn verify(token: &str, keys: &JwkSet, expected: Expected<'_>, now: i64) -> Result<(), TokenError> {
     let claims = verified_claims(token, keys)?;
     #[expect(clippy::cast_precision_loss, reason = "seconds since 1970 are exact in f64")]
@@ -121,13 +122,15 @@ fn verified_claims(token: &str, keys: &JwkSet) -> Result<Claims, TokenError> {
     part(payload)
 }
 
+/// Decodes the header or the payload of a token from base64url and JSON.
 fn part<T: serde::de::DeserializeOwned>(text: &str) -> Result<T, TokenError> {
     let unreadable = |reason: String| TokenError::Unreadable(reason);
     let json = URL_SAFE_NO_PAD.decode(text).map_err(|error| unreadable(error.to_string()))?;
     serde_json::from_slice(&json).map_err(|error| unreadable(error.to_string()))
 }
 
-/// How to verify signatures of `jwk`. `None` if the token's algorithm does not match.
+/// The verification algorithm and the public key for a token whose header has the algorithm `claimed`. `None` if that
+/// algorithm does not suit `jwk`, or if either is unsupported.
 fn scheme(jwk: &Jwk, claimed: &str) -> Option<(&'static dyn VerificationAlgorithm, PublicKey)> {
     if jwk.alg.as_deref().is_some_and(|alg| alg != claimed) {
         return None;

@@ -1,4 +1,5 @@
-//! JWT-SVIDs: algorithms, claims and encoding.
+//! The JWT-SVIDs that sentry issues, which are JWTs with a workload's SPIFFE ID as their subject: their algorithms,
+//! claims and encoding.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -73,7 +74,7 @@ impl Algorithm {
         }
     }
 
-    /// Length of each of the two numbers in an ECDSA signature.
+    /// Length in bytes of each of the integers `r` and `s` in an ECDSA signature; `None` for other algorithms.
     pub fn ecdsa_number_bytes(self) -> Option<usize> {
         match self {
             Self::Es(Hash::Sha256) => Some(32),
@@ -84,7 +85,7 @@ impl Algorithm {
     }
 }
 
-/// Largest number of audiences in a request. Each needs a signature.
+/// Max number of audiences in a request. Each one costs a signature, because it gets a token of its own.
 const MAX_AUDIENCES: usize = 16;
 /// Largest size of an audience, which is a name or a URL.
 const MAX_AUDIENCE_BYTES: usize = 256;
@@ -115,12 +116,13 @@ pub fn audiences(trust_domain: &str, wanted: &[String]) -> Result<Vec<String>, A
     Ok(audiences)
 }
 
-/// The part of the requested audiences from which [`audiences`] gets the same result. A request can name 65,000, which
-/// take twelve times its bytes.
+/// Shrinks the requested audiences to the first few distinct ones, for which [`audiences`] returns the same result or
+/// error as for the full list. This bounds memory: one request can name 65,000 audiences, which take twelve times as
+/// much memory as the request has bytes.
 pub fn deciding_audiences(wanted: Vec<String>) -> Vec<String> {
     let mut distinct = Vec::new();
     for audience in wanted {
-        // The trust domain, the allowed ones, and one too many.
+        // Keep room for the trust domain, `MAX_AUDIENCES` others, and one more that triggers the error.
         if distinct.len() < MAX_AUDIENCES + 2 && !distinct.contains(&audience) {
             distinct.push(audience);
         }
@@ -135,11 +137,11 @@ pub struct Token<'a> {
     pub id: &'a SpiffeId,
     /// `aud`: the trust domain, then the requested audiences.
     pub audiences: &'a [String],
-    /// `iss`; may be empty.
+    /// `iss`, which is omitted if this is `None`. An empty string is written as it is.
     pub issuer: Option<&'a str>,
     /// `iat`, in Unix seconds.
     pub issued_at: i64,
-    /// Allowed clock skew in seconds: `nbf` is earlier than `iat` by this.
+    /// Allowed clock skew in seconds, by which `nbf` is earlier than `iat`.
     pub skew: i64,
     /// Lifetime in seconds: `exp` minus `iat`.
     pub ttl: i64,
@@ -168,7 +170,7 @@ struct Claims<'a> {
     purpose: &'a str,
 }
 
-/// Encoded header and claims, which are signed.
+/// The text that the signature covers: header and claims, each in base64url, joined by a dot.
 pub fn signing_input(algorithm: Algorithm, key_id: &str, token: &Token<'_>) -> String {
     let header = Header { alg: algorithm.name(), kid: key_id, typ: "JWT" };
     let claims = Claims {

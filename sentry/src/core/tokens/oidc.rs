@@ -5,15 +5,16 @@ use serde::Serialize;
 use super::jwks::JwkSet;
 use super::jwt::Algorithm;
 
+/// The settings of the OIDC discovery server.
 #[derive(Debug, Clone)]
 pub struct Discovery {
-    /// `None` if it is not configured or empty.
+    /// The issuer URL in the discovery document. If it is `None`, it is derived from the request's host.
     pub issuer: Option<String>,
-    /// URL of the JWKS, if it is fixed.
+    /// URL of the JWKS in the discovery document. If it is `None`, it is derived from the issuer URL.
     pub jwks_uri: Option<String>,
-    /// Without a trailing slash.
+    /// Path prefix of both endpoints, without a trailing slash.
     pub prefix: String,
-    /// Empty allows all hosts.
+    /// Host names that requests may be addressed to. An empty list allows all.
     pub allowed_hosts: Vec<String>,
     pub algorithm: Algorithm,
     pub tls: bool,
@@ -26,7 +27,7 @@ pub enum Resource {
 }
 
 impl Resource {
-    /// Its path below the prefix.
+    /// The resource's URL path, relative to the configured prefix.
     pub fn path(self) -> &'static str {
         match self {
             Self::Keys => "/jwks.json",
@@ -41,7 +42,7 @@ pub struct DiscoveryRequest<'a> {
     pub method: &'a str,
     pub resource: Resource,
     pub host: &'a str,
-    /// Empty if the header is missing.
+    /// The header `X-Forwarded-Host`; empty if it is missing.
     pub forwarded_host: &'a str,
 }
 
@@ -49,7 +50,7 @@ pub struct DiscoveryRequest<'a> {
 pub enum DiscoveryResponse {
     /// Status 200 with JSON.
     Json(String),
-    /// Another status with a text.
+    /// An error status with a plain-text body.
     Text(u16, &'static str),
 }
 
@@ -65,7 +66,8 @@ struct Document<'a> {
 }
 
 impl Discovery {
-    /// Checks the host first, then method and content.
+    /// Answers a request. The checks come in this order: allowed host (403), method GET (405), and whether there are
+    /// `keys` (404).
     pub fn respond(&self, request: &DiscoveryRequest<'_>, keys: Option<&JwkSet>) -> DiscoveryResponse {
         if !self.allows(request) {
             return DiscoveryResponse::Text(403, "Forbidden: unauthorized domain");
@@ -118,8 +120,8 @@ impl Discovery {
         DiscoveryResponse::Json(serde_json::to_string(&document).expect("a document of strings serialises"))
     }
 
-    /// Scheme and host of the server's URL. `X-Forwarded-Host` is used only if the allowed hosts are a list without
-    /// wildcards.
+    /// The server's own URL (scheme and host), derived from the request; `None` if the host is invalid.
+    /// `X-Forwarded-Host` is trusted only if the allowed hosts are restricted to a list without `*`.
     fn base(&self, request: &DiscoveryRequest<'_>) -> Option<String> {
         let concrete = !self.allowed_hosts.is_empty() && !self.allowed_hosts.iter().any(|host| host == "*");
         let host = if concrete && !request.forwarded_host.is_empty() { request.forwarded_host } else { request.host };

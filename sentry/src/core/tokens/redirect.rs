@@ -4,7 +4,7 @@ use http::uri::Scheme;
 use http::{HeaderValue, StatusCode, Uri};
 use iri_string::types::{UriAbsoluteStr, UriReferenceStr};
 
-/// Largest number of requests in a row, as in Go.
+/// Max number of requests in one chain of redirects, as in Go.
 const MAX_REQUESTS: usize = 10;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -13,12 +13,13 @@ pub enum RedirectError {
     TooMany,
     #[error("redirect to {0:?}, which is no http or https URL")]
     NoUrl(String),
-    /// Somebody between sentry and the server could insert keys.
+    /// A redirect from HTTPS to HTTP, which would let an attacker on the network insert keys.
     #[error("redirect from https to {0}, which is not encrypted")]
     Unencrypted(Uri),
 }
 
-/// URL to follow after the `requests`th request, which was for `from`. Returns `None` if the response is no redirect.
+/// Returns the URL that a response redirects to, or `None` if it is not a redirect. `from` is the URL that was
+/// requested, and `requests` is the number of requests so far, including that one.
 pub fn target(
     from: &Uri,
     status: StatusCode,

@@ -1,4 +1,4 @@
-//! The faults of the options of the validator.
+//! Errors in the options of the `jwks` token validator, and in the key set that they name.
 
 use crate::core::tokens::jwks::JwksError;
 

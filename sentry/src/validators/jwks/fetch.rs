@@ -12,7 +12,7 @@ use super::error::JwksOptionError;
 use crate::core::tokens::redirect;
 use crate::https;
 
-/// Size limit. Key sets normally have a few KiB.
+/// Max size of the response body. Key sets normally have a few KiB.
 const MAX_BYTES: usize = 1024 * 1024;
 
 pub struct Fetcher {
@@ -23,12 +23,13 @@ pub struct Fetcher {
 
 pub struct Fetched {
     pub json: Vec<u8>,
-    /// How long it may be cached, if the server says so.
+    /// How long the key set may be cached: `max-age` of the header `Cache-Control`, if the server sends it.
     pub max_age: Option<Duration>,
 }
 
 impl Fetcher {
-    /// `ca`: PEM text or path of a PEM file; `None` uses the system's roots.
+    /// Creates a fetcher for `url`, with the timeout `limit` for each fetch. `ca` holds the CAs that verify the server,
+    /// as PEM text or as the path of a PEM file; `None` uses the system's roots.
     pub async fn new(url: &str, ca: Option<&str>, limit: Duration) -> Result<Self, JwksOptionError> {
         let pem = match ca {
             Some(pem) if pem.contains("-----BEGIN") => Some(pem.as_bytes().to_vec()),
@@ -40,7 +41,7 @@ impl Fetcher {
         Ok(Self { client: https::client(pem.as_deref()).map_err(JwksOptionError::Ca)?, url: url.into(), limit })
     }
 
-    /// The error names the URL.
+    /// Downloads the key set, without parsing it. The error message includes the URL.
     pub async fn fetch(&self) -> Result<Fetched, String> {
         timeout(self.limit, self.get()).await.map_err(|_| format!("{}: no answer within {:?}", self.url, self.limit))?
     }
@@ -58,7 +59,7 @@ impl Fetcher {
         Ok(Fetched { json: body.to_bytes().to_vec(), max_age })
     }
 
-    /// Follows redirects, as far as `redirect::target` allows them.
+    /// Sends the GET request, follows the redirects that `redirect::target` allows, and returns the final response.
     async fn answer(&self) -> Result<Response<Incoming>, BoxError> {
         let (mut url, mut requests) = (self.url.parse::<Uri>()?, 0);
         loop {
