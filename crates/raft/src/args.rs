@@ -24,12 +24,12 @@ pub struct ListenArgs {
 }
 
 impl ListenArgs {
-    /// `None` if metrics are disabled.
+    /// Returns the port of the metrics endpoint, or `None` if metrics are disabled.
     pub fn metrics_port(&self) -> Option<u16> {
         self.metrics.enable_metrics.then_some(self.metrics.metrics_port)
     }
 
-    /// Upstream ignores the same flag.
+    /// Logs a warning if `--metrics-listen-address` is not at its default. The flag has no effect, here as in upstream.
     pub fn warn_of_ignored(&self) {
         if self.metrics.metrics_listen_address != "0.0.0.0" {
             tracing::warn!("--metrics-listen-address has no effect: metrics listen on --listen-address");
@@ -55,7 +55,7 @@ pub struct PeerArgs {
 }
 
 impl PeerArgs {
-    /// `--peer-ip` and `--peer-service`.
+    /// Returns the settings for finding peers, from `--peer-ip` and `--peer-service`.
     pub fn discovery(&self) -> Discovery {
         Discovery { own_ip: self.peer_ip, any_member: self.peer_service.clone() }
     }
@@ -94,7 +94,7 @@ pub struct IdentityEnvironment {
 }
 
 impl IdentityEnvironment {
-    /// That of this process.
+    /// Reads the variables from the environment of this process.
     pub fn read() -> Self {
         let var = |name| std::env::var(name).ok();
         Self {
@@ -116,7 +116,7 @@ pub enum IdentityError {
         flag: &'static str,
         /// What it was set to.
         value: String,
-        /// What is allowed.
+        /// The naming rule that the value violates.
         source: NameError,
     },
     /// The mode is unknown.
@@ -133,7 +133,7 @@ pub fn name<T>(flag: &'static str, value: &str, parse: fn(&str) -> Result<T, Nam
 }
 
 impl IdentityArgs {
-    /// `--mode`.
+    /// Parses `--mode`, which says whether the process runs in Kubernetes or standalone.
     pub fn host(&self) -> Result<Host, IdentityError> {
         match self.mode.as_str() {
             "kubernetes" => Ok(Host::Kubernetes),

@@ -1,4 +1,5 @@
-//! openraft's runtime: tokio with two changes. Random numbers can have a seed, and tasks can be suspended.
+//! The async runtime that openraft runs on. It is tokio with two additions for deterministic simulations: random
+//! numbers can be seeded, and tasks can be suspended.
 
 pub mod random;
 pub mod suspension;
@@ -38,7 +39,7 @@ impl AsyncRuntime for Runtime {
         }
     }
 
-    // openraft's own timers. Those of tokio stand still in tests with paused time.
+    // openraft's timers are plain tokio timers, so they follow the paused clock in tests.
     fn sleep(duration: Duration) -> Self::Sleep {
         TokioRuntime::sleep(duration)
     }

@@ -1,5 +1,5 @@
-//! Who leads: when a member may stand or vote, how a leader proves that it still leads, and how it transfers its
-//! leadership. openraft counts the votes. Start reading at `leadership`.
+//! Leader election: when a member may become a candidate or vote, how a leader maintains its lease, and how it
+//! transfers leadership. openraft counts the votes. Start reading at `leadership`.
 
 pub mod abstention;
 pub mod campaign;

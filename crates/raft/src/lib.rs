@@ -1,20 +1,20 @@
 //! A replicated log for services that must not act on outdated state.
 //!
-//! openraft does the consensus. This crate decides what openraft leaves open: membership, leases of leaders, storage
-//! and transport. To this crate, records are bytes; the service gives them a meaning with its [`Application`], or
-//! with its [`Durable`] state.
+//! openraft implements the consensus. This crate adds what openraft leaves open: membership, leader leases, storage and
+//! transport. A *record* is the payload of a log entry, and is opaque to this crate. The service interprets records in
+//! its state machine, which is an [`Application`] if it lives in memory, or a [`Durable`] state if it lives on disk.
 //!
 //! | directory | owns |
 //! |---|---|
-//! | `node` | a running member: [`Node`], its start and its stop, and the [`Tasks`] that must run beside it |
-//! | `election` | Pre-Vote, campaigns, the proof of [`Leadership`], and its transfer |
+//! | `node` | a running member: [`Node`], its start and its stop, and its background [`Tasks`] |
+//! | `election` | Pre-Vote, campaigns, lease-based [`Leadership`], and its transfer |
 //! | `membership` | bootstrap, joins and removals; identity and addresses of members |
 //! | [`log`] | entries and the vote on the disk: [`Store`], and its [`Faults`] |
 //! | `state_machine` | the service's state: [`Machine`] |
 //! | `snapshot` | compaction of the log, and snapshots that arrive from the leader |
 //! | `transport` | the Raft port, with mTLS by [`Credentials`]; [`UplinkTask`] for messages of the service |
-//! | [`core`] | the decisions of all these, without I/O |
-//! | `async_runtime` | tokio for openraft, in which a simulation can seed and suspend |
+//! | [`core`] | the decision logic of the other modules, without I/O |
+//! | `async_runtime` | openraft's tokio runtime, with seeded randomness and suspendable tasks for simulations |
 //!
 //! # Example
 //!
@@ -105,21 +105,23 @@ pub use transport::uplink::{Follower, Uplink, UplinkTask};
 pub use transport::{Channels, Transport, peer_address};
 pub use types::{ClusterId, Entry, LogId, Member, NodeId, Record, StorageError, Types, Vote, Work};
 
-/// How long a leader acts on a majority's answer, counted from its request. Voters vote for no other member for longer,
-/// for [`VOTER_LEASE`].
+/// Length of the leader's lease: how long it may act after *sending* a message that a majority has acknowledged. It is
+/// shorter than [`VOTER_LEASE`], so it expires before another leader can be elected.
 pub const LEADER_LEASE: Duration = Duration::from_millis(1200);
-/// For how long a voter votes for no other member after a leader's message. In openraft this is also the longest
-/// election timeout.
+/// How long a voter refuses to vote for another member after receiving a message from the leader. openraft also uses
+/// this value as its maximum election timeout.
 pub const VOTER_LEASE: Duration = Duration::from_millis(1800);
-/// Followers start an election a random time after the end of `VOTER_LEASE`: at least this, at most `VOTER_LEASE`.
-/// Candidates start the next one after the same time.
+/// Lower bound of the random election timeout, whose upper bound is `VOTER_LEASE`. A follower starts an election when
+/// `VOTER_LEASE` and then this timeout have passed. A candidate retries after the timeout alone.
 const MIN_ELECTION_TIMEOUT: Duration = Duration::from_secs(1);
 const HEARTBEAT: Duration = Duration::from_millis(250);
-/// A member that no list names, and that is silent for so long, is permanently gone. If it returns, it is added again.
+/// How long a member must be unreachable to count as permanently gone, if the configured member list does not name it.
+/// If it returns later, it is added again.
 const GONE_AFTER: Duration = Duration::from_secs(10);
-/// Size limit of a record. A record must arrive within the time limit of an append, and must not delay the next ones.
+/// Maximum size of a record, in bytes. A larger one might not arrive within the timeout of an append, and would delay
+/// the records behind it.
 pub const MAX_RECORD: usize = 4 << 20;
-/// Size limit of a message: an append with the largest record.
+/// Maximum size of a gRPC message between members, in bytes. It leaves room for an append with the largest record.
 const MAX_MESSAGE: usize = 8 << 20;
-/// Size limit of a received snapshot in format 1.
+/// Maximum size of a received snapshot in storage format 1, in bytes. Such a snapshot is the whole state in one buffer.
 pub const MAX_SNAPSHOT: usize = 1 << 30;

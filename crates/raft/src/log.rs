@@ -1,4 +1,5 @@
-//! A member's log and vote on its disk, and the faults of their files. Start reading at `store`.
+//! Persistent storage of a member's Raft log and vote, and the record of faults found in its files. Start reading at
+//! `store`.
 
 pub(crate) mod append;
 pub(crate) mod faults;

@@ -1,5 +1,5 @@
-//! Who belongs to the cluster, and at which address: the bootstrap of a cluster, joins, and the removal of members that
-//! are gone or damaged. Start reading at `bootstrap`.
+//! Cluster membership: bootstrapping a cluster, joining one, tracking the members' addresses, and removing members that
+//! are gone or have a damaged store. Start reading at `bootstrap`.
 
 pub mod addresses;
 pub mod bootstrap;

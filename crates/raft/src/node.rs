@@ -1,6 +1,6 @@
-//! A running member of a cluster.
+//! [`Node`], the handle through which a service proposes records and queries its member of the Raft cluster.
 //!
-//! This directory has its life from `start` to `stopping`, and the `tasks` that must run beside it.
+//! The submodules cover the node's lifecycle from `start` to `stopping`, and the background `tasks` that it needs.
 
 pub mod options;
 pub mod start;
@@ -42,16 +42,16 @@ use crate::types::{ClusterId, Contact, Member, Metrics, NodeId, Record, Types};
 /// Why a record was not committed.
 #[derive(Debug, thiserror::Error)]
 pub enum NotReplicated {
-    /// This node is about to stop.
+    /// This node accepts no writes, because it is transferring leadership or is about to stop.
     #[error("leadership is being handed over")]
     HandingOver,
-    /// The record would delay all others.
+    /// The record exceeds [`MAX_RECORD`], and would delay all other records.
     #[error("a record of {bytes} bytes is above the limit of {MAX_RECORD}")]
     TooLarge {
         /// Size of the record.
         bytes: usize,
     },
-    /// This node does not lead.
+    /// openraft refused the write, usually because this node is not the leader.
     #[error("record was not committed")]
     Raft(#[source] Box<RaftError<Types, ClientWriteError<Types>>>),
 }
@@ -110,7 +110,7 @@ impl Node {
         self.raft().metrics().borrow_watched().clone()
     }
 
-    /// Handles the requests of other members. It needs a server.
+    /// Returns the handler for requests from other members. The caller must expose it on the Raft port.
     pub fn service(&self) -> PeerService {
         self.service.clone()
     }
@@ -125,31 +125,33 @@ impl Node {
         &self.local().member
     }
 
-    /// Changes whenever this node starts or stops leading.
+    /// Returns a watch channel that is updated whenever this node gains or loses leadership.
     pub fn leadership(&self) -> watch::Receiver<Leadership> {
         self.leadership.clone()
     }
 
-    /// Until when this node is proven to lead; `None` if it is not.
+    /// Returns when this node's leader lease expires, or `None` if it holds no valid lease.
     pub fn leads_until(&self) -> Option<Instant> {
         self.liveness().leads_until(&self.raft().metrics().borrow_watched())
     }
 
-    /// State of this node for operators.
+    /// Returns a summary of this node's Raft state for operators.
     pub fn status(&self) -> Status {
         Status::read(&self.raft().metrics().borrow_watched(), self.liveness(), self.local(), self.store().is_torn())
     }
 
-    /// Whether another member may be stopped, as far as this one is concerned: it votes and has caught up, or no
-    /// leader is to be expected.
+    /// Whether this member is ready, so that a rolling update may stop the next one.
+    ///
+    /// It is ready if it leads, or if it is a voter that has caught up with the leader. It is also ready if no leader
+    /// can be expected, because only the next step of the rollout may then bring one.
     pub fn is_ready(&self) -> bool {
         let (status, metrics) = (self.status(), self.metrics());
         let (applied, members) = (metrics.last_applied, &metrics.membership_config);
-        // While the voters change, the former self of this member may still be needed for a majority.
+        // During joint consensus, the quorum may still depend on this member's previous node id.
         let has_vote =
             status.votes && members.membership().get_joint_config().len() == 1 && *members.log_id() <= applied;
         let follows = status.quorum && has_vote && self.liveness().has_caught_up(applied.map(|id| id.index));
-        // A member that had a log is no part of a first start.
+        // A member that has lost the use of its log must not become ready as if this were the cluster's first start.
         let is_leaderless =
             self.liveness().is_leaderless() && (self.store().origin() == Origin::Own || status.voters > 0);
         follows || self.leads_until().is_some() || is_leaderless
@@ -173,15 +175,17 @@ impl Node {
         Some(Contact { node, member })
     }
 
-    /// Whether the leader still has its address. Until another one is elected, a new member may have it, which belongs
-    /// to another cluster. With `--force-new-cluster` this member even has the leader's node id.
+    /// Whether the known leader answers at its address, with its node id and as a member of this cluster.
+    ///
+    /// Before the next election, the address may pass to a new member of another cluster. After `--force-new-cluster`,
+    /// that member even has the old leader's node id.
     pub(crate) async fn reaches_leader(&self) -> bool {
         let Some(leader) = self.leading_member() else { return false };
         let state = self.peers.probe_node(leader.node, &leader.member).await;
         state.is_some_and(|state| ClusterId::parse(&state.cluster) == self.local().cluster())
     }
 
-    /// All members, also those without a vote.
+    /// Returns all members, both voters and learners.
     pub fn members(&self) -> BTreeMap<NodeId, Member> {
         self.metrics().membership_config.nodes().map(|(id, member)| (*id, member.clone())).collect()
     }
@@ -215,7 +219,8 @@ impl Node {
         }
     }
 
-    /// Sleeps for at most `interval`, and wakes together with the regular checks of this node.
+    /// Sleeps for at most `interval`. The wake-up is aligned with this node's other periodic checks, which saves CPU in
+    /// an idle process.
     pub async fn tick(&self, interval: Duration) {
         self.liveness().tick(interval).await;
     }
@@ -246,7 +251,7 @@ impl Node {
         }
     }
 
-    /// Finishes a change of members that an earlier leader began.
+    /// Completes a membership change that an earlier leader left in joint consensus.
     pub(crate) async fn finish_change(&self) -> Result<(), Refusal> {
         let Some(_writing) = self.gate().enter().await else { return Ok(()) };
         self.service.changes.finish_interrupted().await
@@ -269,7 +274,7 @@ impl Node {
         written.map(|_| ()).map_err(|error| NotReplicated::Raft(error.into()))
     }
 
-    /// Runs something that takes long: on a blocking thread or, with a simulated disk, at once.
+    /// Runs slow, synchronous work on a blocking thread. With a simulated disk it runs inline, to stay deterministic.
     pub async fn compute<T: Send + 'static>(&self, run: impl FnOnce() -> T + Send + 'static) -> Result<T, JoinError> {
         self.store().compute(run).await
     }
@@ -280,7 +285,8 @@ impl Node {
         drop(self.raft().trigger().snapshot().await);
     }
 
-    /// Writes a checkpoint of a durable state, also if the last one has all entries.
+    /// Writes a checkpoint of a [`Durable`](crate::Durable) state and waits for it, even if nothing was applied since
+    /// the last one. Does nothing for an in-memory state.
     pub async fn checkpoint(&self) -> io::Result<()> {
         match &self.durable {
             Some(state) => state.write().await,
@@ -288,7 +294,8 @@ impl Node {
         }
     }
 
-    /// While checkpoints are postponed, only those begin without which no entry could be applied.
+    /// Suspends or resumes routine checkpoints. A checkpoint that is required before more entries can be applied still
+    /// runs.
     pub fn postpone_checkpoints(&self, are_postponed: bool) {
         self.postpones_checkpoints.store(are_postponed, Ordering::Relaxed);
     }
@@ -297,7 +304,7 @@ impl Node {
         self.postpones_checkpoints.load(Ordering::Relaxed)
     }
 
-    /// Removes all entries from the log that the last checkpoint has, whoever may need them.
+    /// Purges all log entries that the last checkpoint covers, even if a lagging follower still needs them.
     pub async fn shorten_log(&self) {
         let metrics = self.metrics();
         if let Some(last) = metrics.snapshot.filter(|last| Some(*last) > metrics.purged) {
@@ -305,14 +312,17 @@ impl Node {
         }
     }
 
-    /// Like [`Node::common_format`], but keeps no member out. `None` if a member is silent.
+    /// Like [`Node::common_format`], but only a query: members with an older format may still join. Returns `None` if a
+    /// member does not answer.
     pub async fn readable_format(&self) -> Option<u32> {
         self.service.changes.readable_format().await.map(|(format, _)| format)
     }
 
-    /// The newest format that all members read, and all listed ones that answer. It is 1 if a member is silent, or
-    /// joins just now. For the next 10 s this node lets no member join that cannot read it: propose the record that
-    /// raises the format at once, and on this node.
+    /// Returns the newest storage format that all members can read, including configured peers that answer but have not
+    /// joined yet. Returns 1 if a member does not answer, or is joining right now.
+    ///
+    /// For the next 10 s, this node refuses to add a member that cannot read that format. So propose the record that
+    /// raises the format immediately, and on this node.
     pub async fn common_format(&self) -> u32 {
         self.service.changes.common_format().await.unwrap_or(1)
     }

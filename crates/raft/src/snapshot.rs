@@ -1,5 +1,5 @@
-//! Snapshots of the state: when one is made and the log is purged, and how one arrives from the leader. They are sent
-//! by `transport::network`.
+//! Snapshots of the state machine: when to take one and purge the log, and how to receive one from the leader. The
+//! sending side is in `transport::network`.
 
 pub mod compaction;
 pub mod data;

@@ -27,7 +27,7 @@ use crate::snapshot::data::{Meta, Snapshot, SnapshotData};
 use crate::transport::codec;
 use crate::types::{ClusterId, Entry, LogId, Member, Membership, NodeId, StorageError, StoredMembership, Types};
 
-/// Entries after which a durable state may write a checkpoint.
+/// Maximum number of entries that are applied in one batch. A durable state can write a checkpoint between two batches.
 const APPLIED_AT_ONCE: usize = 32;
 
 /// The last entry that a state includes, and the members at that entry.
@@ -72,7 +72,7 @@ impl<A> State<A> {
         Meta { last_log_id: self.last_applied, last_membership: self.membership.clone() }
     }
 
-    /// Makes `node` the only member.
+    /// Rewrites the membership so that `node` is the only member.
     fn leave_alone(&mut self, node: NodeId, me: &Member) {
         let alone = Membership::from(BTreeMap::from([(node, me.clone())]));
         self.membership = StoredMembership::new(self.last_applied, alone);
@@ -100,7 +100,7 @@ impl<A> Machine<A> {
 
     /// Gives access to a state that is too large to be copied. No entry is applied meanwhile.
     ///
-    /// `look` must not change anything that a snapshot has.
+    /// `look` must not modify the replicated part of the state, that is, anything that a snapshot contains.
     pub fn with<T>(&self, look: impl FnOnce(&mut A) -> T) -> T {
         look(&mut self.state.lock().application)
     }
@@ -110,7 +110,7 @@ impl<A> Machine<A> {
         self.applied.notified().await;
     }
 
-    /// The old state is dropped without the lock.
+    /// Swaps in a new state, and wakes the caller of `applied`. The old state is dropped after the lock is released.
     fn replace(&self, state: State<A>) {
         let old = std::mem::replace(&mut *self.state.lock(), state);
         self.applied.notify_one();
@@ -129,13 +129,13 @@ fn unreadable(error: impl Display) -> StorageError {
     io::Error::new(io::ErrorKind::InvalidData, format!("cannot read the snapshot: {error}"))
 }
 
-/// A snapshot of format 1 for openraft.
+/// Converts a stored snapshot of format 1, which has the whole state in one buffer, to openraft's type.
 fn whole(snapshot: wire::Snapshot) -> Result<Snapshot, StorageError> {
     let meta = codec::read_meta(snapshot.meta.unwrap_or_default()).map_err(unreadable)?;
     Ok(Snapshot { meta, snapshot: SnapshotData::Whole(snapshot.state) })
 }
 
-/// A kind of state, as openraft uses it.
+/// The object-safe interface through which openraft drives either an in-memory or a durable state.
 pub(crate) trait Replicated: Send + Sync + 'static {
     fn applied(&self) -> Applied;
     fn apply(&self, entries: Vec<Entry>) -> BoxFuture<'_, Result<(), StorageError>>;
@@ -156,7 +156,7 @@ impl StateMachine {
         Self(Arc::new(state))
     }
 
-    /// The members at the end of the log. Only for the start, when blocking is allowed.
+    /// Returns the latest membership in the log, whether or not it is committed. Blocks, so use it only during startup.
     pub(crate) fn last_members(&self, store: &Store) -> Result<Membership, StorageError> {
         let (applied, members) = self.0.applied();
         let mut last = members.membership().clone();
@@ -171,8 +171,8 @@ impl StateMachine {
         Ok(last)
     }
 
-    /// Starts a new cluster with only this member and its whole log. All entries count, because it is not known which
-    /// were committed. Only for the start.
+    /// Starts a new single-member cluster from this member's log, and returns its id. All entries are applied, because
+    /// it is not known which of them were committed. Use it only during startup.
     pub(crate) fn replace_cluster(&self, node: NodeId, me: &Member) -> Result<ClusterId, StorageError> {
         let cluster = ClusterId::mint();
         self.0.replace_cluster(cluster, node, me)?;

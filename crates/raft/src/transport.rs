@@ -27,7 +27,8 @@ use tonic::Status;
 use self::client::Client;
 use crate::transport::credentials::Credentials;
 
-/// A channel that was not used for so long is closed when another one is opened: its member has moved.
+/// Idle timeout of a channel, after which its member has presumably moved to another address. Idle channels are closed
+/// whenever a new one is opened.
 const UNUSED_LIMIT: Duration = Duration::from_mins(1);
 
 /// Transport of requests: gRPC, or a simulated network.
@@ -35,7 +36,7 @@ pub trait Transport: Send + Sync {
     /// Sends `request` to `address` and returns the reply. May wait forever; callers set a time limit.
     fn send(&self, address: &str, request: wire::Request) -> BoxFuture<'_, Result<wire::Reply, Status>>;
 
-    /// Like [`Transport::send`], over a connection of its own. So a load balancer chooses the receiver anew.
+    /// Like [`Transport::send`], but over a new connection, so that a load balancer picks the receiver again.
     fn send_apart(&self, address: &str, request: wire::Request) -> BoxFuture<'_, Result<wire::Reply, Status>> {
         self.send(address, request)
     }
@@ -46,7 +47,7 @@ pub trait Transport: Send + Sync {
     }
 }
 
-/// Checks a flag with the `host:port` of members.
+/// Validates a flag's value as the `host:port` of a member.
 pub fn peer_address(text: &str) -> Result<String, AddressError> {
     endpoint(text).map(|_| text.to_owned())
 }
@@ -54,12 +55,12 @@ pub fn peer_address(text: &str) -> Result<String, AddressError> {
 /// Transport over gRPC, with one channel for each address.
 pub struct Channels {
     credentials: Credentials,
-    /// With the time of the last use.
+    /// The client for each address, with the time of its last use.
     open: Mutex<HashMap<String, (Arc<Client>, Instant)>>,
 }
 
 impl Channels {
-    /// Members must have the SPIFFE ID `identity`, unless mTLS is off.
+    /// Creates the transport. With mTLS, it connects only to members that have the SPIFFE ID `identity`.
     pub fn new(security: Security, identity: SpiffeId) -> Self {
         Self { credentials: Credentials { security, identity }, open: Mutex::default() }
     }

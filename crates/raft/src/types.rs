@@ -1,4 +1,4 @@
-//! openraft's types in this crate, and what identifies members and clusters.
+//! Aliases for openraft's generic types, and the types that identify members and clusters.
 
 use std::fmt;
 
@@ -13,20 +13,20 @@ use crate::async_runtime::random::random_id;
 pub type NodeId = u64;
 /// An error of the log store, which stops the node.
 pub type StorageError = std::io::Error;
-/// State that openraft publishes.
+/// The state that openraft publishes about a node, such as its role, term, log positions and membership.
 pub type Metrics = openraft::RaftMetrics<Types>;
-/// Leader and index of an entry.
+/// Identifies a log entry by its index, and the term and node id of the leader that created it.
 pub type LogId = alias::LogIdOf<Types>;
 /// Term and node of a leader or candidate.
 pub type Vote = alias::VoteOf<Types>;
 /// An entry of the log.
 pub type Entry = alias::EntryOf<Types>;
-/// Voters and other members.
+/// A cluster configuration: its voters and learners.
 pub type Membership = alias::MembershipOf<Types>;
-/// Members, and the entry that set them.
+/// A cluster configuration, with the id of the log entry that introduced it.
 pub type StoredMembership = alias::StoredMembershipOf<Types>;
 
-/// Work on the log that can be slow. Its duration includes fsync.
+/// A storage operation whose duration, including fsync, is reported to [`Store::when_done`](crate::Store::when_done).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Work {
     /// Appending entries to the log.
@@ -47,12 +47,12 @@ pub struct Member {
 /// A member and its node id.
 #[derive(Clone, Debug)]
 pub struct Contact {
-    /// 0 if only the address is known.
+    /// The node id, or 0 if only the address is known.
     pub node: NodeId,
     pub member: Member,
 }
 
-/// A log entry of the service. Its content is opaque to this crate.
+/// The payload of a log entry that the service has proposed. It is opaque to this crate.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Record(pub Bytes);
 
@@ -83,7 +83,8 @@ openraft::declare_raft_types!(
 pub struct ClusterId([u8; 16]);
 
 impl ClusterId {
-    /// Stands for a cluster whose id no readable file has. None gives way to that: it could be a later one.
+    /// Placeholder in the list of replaced clusters, for a cluster whose id no readable file has. No cluster treats
+    /// itself as replaced because of this placeholder, since it might be a newer cluster than the one that was meant.
     pub const UNKNOWN: Self = Self([0; 16]);
 
     /// Draws the id of a new cluster.
@@ -96,7 +97,7 @@ impl ClusterId {
         Bytes::copy_from_slice(&self.0)
     }
 
-    /// Returns `None` for invalid bytes, and for the empty id of a member without a cluster.
+    /// Parses a 16-byte id. Returns `None` for any other length, including the empty id of a member without a cluster.
     pub fn parse(bytes: &[u8]) -> Option<Self> {
         bytes.try_into().ok().map(Self)
     }

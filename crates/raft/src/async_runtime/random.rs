@@ -1,4 +1,4 @@
-//! Random numbers, which a simulation can replace by those of a seed.
+//! A source of random numbers that a simulation can seed.
 //!
 //! openraft draws a node's election timeouts; this crate draws node ids and cluster ids. The
 //! simulation seeds its thread, so that a seed gives the same run again.
@@ -12,7 +12,7 @@ thread_local! {
     static SEED: Cell<Option<u64>> = const { Cell::new(None) };
 }
 
-/// Nodes that are started on this thread from now on draw from `seed`.
+/// Makes all later random numbers of nodes on this thread a deterministic function of `seed`.
 pub fn seed_thread(seed: u64) {
     SEED.set(Some(seed));
 }

@@ -8,11 +8,11 @@ use std::task::{Context, Poll, Waker};
 use parking_lot::Mutex;
 
 thread_local! {
-    /// The suspension that includes the running task.
+    /// The suspension that controls the task being polled on this thread, if any.
     static CURRENT: RefCell<Option<Suspension>> = const { RefCell::new(None) };
 }
 
-/// Suspends and continues tasks. Clones include the same tasks.
+/// A handle that suspends and resumes a group of tasks. Clones control the same group.
 #[derive(Clone, Debug, Default)]
 pub struct Suspension(Arc<Mutex<State>>);
 
@@ -30,12 +30,12 @@ pub struct Suspendable<F> {
 }
 
 impl Suspension {
-    /// Until [`end`](Self::end), no included task runs.
+    /// Suspends the group. None of its tasks runs until [`end`](Self::end) is called.
     pub fn begin(&self) {
         self.0.lock().is_on = true;
     }
 
-    /// Continues all tasks. `backwards`: those that were suspended last come first.
+    /// Resumes all tasks of the group. They are woken in the order in which they blocked, or in reverse if `backwards`.
     pub fn end(&self, backwards: bool) {
         let mut waiting = {
             let mut state = self.0.lock();
@@ -48,12 +48,12 @@ impl Suspension {
         waiting.into_iter().for_each(Waker::wake);
     }
 
-    /// Includes a task, and the tasks of openraft that it starts.
+    /// Wraps `task` so that it belongs to the group. Tasks that openraft spawns from within it join the group too.
     pub fn include<F: Future>(&self, task: F) -> Suspendable<F> {
         Suspendable { suspension: self.clone(), task: Box::pin(task) }
     }
 
-    /// The suspension that includes the running task; `None` in production.
+    /// Returns the suspension that controls the running task. Always `None` in production.
     pub(crate) fn current() -> Option<Self> {
         CURRENT.with_borrow(Clone::clone)
     }

@@ -1,7 +1,7 @@
-//! Decides how long the entries for a follower are collected, if the majority does not need that follower.
+//! Decides how long the leader batches entries for a *spare* follower, which is one that the quorum does not need.
 //!
-//! A message and its fsync cost a follower many times what its entries do. While other members commit each entry, a
-//! spare follower therefore gets one message for many entries. It is woken as soon as they fall behind.
+//! A follower spends far more on each message and its fsync than on the entries in it. So while the other members keep
+//! committing, a spare follower gets many entries in one message. The delay ends as soon as commits stall.
 
 use std::time::Duration;
 
@@ -9,7 +9,8 @@ use super::Moment;
 
 /// Longest time between two batches.
 const LONGEST: Duration = Duration::from_millis(50);
-/// A batch is sent at once when it has so many entries, or bytes. So a follower that is far behind gets no delay.
+/// A batch is sent immediately once it has this many entries, or `FULL_BYTES` bytes. So a follower that is far behind
+/// is never delayed.
 const FULL_ENTRIES: u64 = 48;
 const FULL_BYTES: u64 = 256 << 10;
 
@@ -30,20 +31,21 @@ pub struct BatchDelay {
     until: Moment,
     /// Index of the follower's last entry.
     matched: u64,
-    /// Index of the leader's last entry at the look before.
+    /// Index of the leader's last entry at the previous poll.
     appended: u64,
 }
 
 impl BatchDelay {
-    /// Time between two looks at the log. An entry is late if it is not committed from one look to the next.
+    /// Polling interval. An entry that one poll sees and that is still uncommitted at the next ends the delay.
     pub const STEP: Duration = Duration::from_millis(5);
 
-    /// The follower has acknowledged the entries up to `matched`, which were sent at `sent`.
+    /// Starts the delay that follows a batch. The batch was sent at `sent`, and the follower has acknowledged it up to
+    /// the index `matched`.
     pub fn after(sent: Moment, matched: u64) -> Self {
         Self { until: sent + LONGEST, matched, appended: 0 }
     }
 
-    /// Whether the delay lasts for another [`Self::STEP`].
+    /// Polls the delay. Returns true if the leader should wait another [`Self::STEP`], and false if it should send now.
     pub fn goes_on(&mut self, now: Moment, log: Progress) -> bool {
         let awaited = std::mem::replace(&mut self.appended, log.last);
         let is_late = awaited > log.committed.max(self.matched);

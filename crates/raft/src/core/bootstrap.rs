@@ -1,33 +1,33 @@
 //! Decides whether a member without a log bootstraps a cluster or joins one.
 //!
-//! Such a member bootstraps a cluster only if all members in its list answer and none has a log. Then the first by name
-//! does. It never counts a majority, because its list may be outdated.
+//! A cluster is bootstrapped only if all members in the configured list answer and none has a log. The member whose
+//! name sorts first then does it. A majority of answers is not enough, because the list may be outdated.
 
 use std::collections::BTreeMap;
 
 use super::majority;
 
-/// Answer of another member.
+/// The result of probing another member for its state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Answer {
-    /// It is the leader, and can prove it.
+    /// The member is the leader, and holds a valid lease.
     Leads,
-    /// It belongs to a cluster, but is not the leader.
+    /// The member belongs to a cluster, but is not the leader.
     Belongs,
-    /// It belongs to no cluster.
+    /// The member has no log, and belongs to no cluster.
     Blank,
-    /// It did not answer.
+    /// The member did not answer.
     Silent,
 }
 
 /// What a member without a log knows.
 #[derive(Clone, Debug)]
 pub struct ClusterView<'a> {
-    /// Its own name. The first member by name bootstraps the cluster.
+    /// The name of this member. The member whose name sorts first bootstraps the cluster.
     pub me: &'a str,
-    /// Answers of the other members in its list, by name.
+    /// The answers of the other configured members, by name.
     pub others: BTreeMap<&'a str, Answer>,
-    /// `--force-new-cluster`: found a cluster even if others are silent, or a minority of them has logs.
+    /// `--force-new-cluster` is set: bootstrap even if other members do not answer, or a minority of them has logs.
     pub forced: bool,
 }
 
@@ -49,9 +49,9 @@ pub enum Wait {
     Silent(Vec<String>),
     /// These members belong to a cluster without a leader.
     Leaderless(Vec<String>),
-    /// This member is the first by name and bootstraps the cluster.
+    /// The named member sorts first, so it is the one that bootstraps the cluster.
     First(String),
-    /// This member has set a log aside, so an empty cluster would hide a loss.
+    /// The waiting member has discarded a damaged log. Bootstrapping an empty cluster would hide that data was lost.
     HadLog,
 }
 

@@ -1,20 +1,21 @@
-//! Decides whether `--force-new-cluster` may replace the cluster of a log. If that cluster can still have a leader,
-//! there would be two.
+//! Decides whether `--force-new-cluster` may replace the cluster that a member's log belongs to. Replacing a cluster
+//! that can still elect a leader would cause a split brain.
 
 use super::{Answer, majority};
 
 /// State of the cluster that is to be replaced. Ordered from the best to the worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum OldCluster {
-    /// A majority of its voters answers.
+    /// A majority of its voters answers and still has its logs.
     Lives,
-    /// It depends on the silent voters.
+    /// Whether it still has a quorum depends on voters that do not answer.
     Unknown,
-    /// So many voters have lost their logs that the others are no majority.
+    /// The voters that may still have their logs are too few for a quorum.
     Lost,
 }
 
-/// `voters`: the answer of each voter, this member included. One that lost its log is [`Answer::Blank`].
+/// Classifies the old cluster by the answer of each of its voters, this member included. A voter that lost its log must
+/// be passed as [`Answer::Blank`].
 pub fn old_cluster(voters: &[Answer]) -> OldCluster {
     let count = |answer| voters.iter().filter(|voter| **voter == answer).count();
     let with_logs = voters.len() - count(Answer::Blank);

@@ -2,42 +2,43 @@
 
 use std::fmt;
 
-/// The health of a member, and so also the kind of a fault. Ordered from the best to the worst.
+/// The health of a member, ordered from best to worst. The same values classify the faults of its store.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Health {
     /// No fault is known.
     #[default]
     Sound,
-    /// It has dropped the end of its log, which it may have acknowledged.
+    /// The member dropped an incomplete write from the end of its log, and may have acknowledged those entries.
     Torn,
-    /// Its store is closed until the volume has space.
+    /// The volume is full. The store stays closed until there is free space.
     Full,
-    /// Its disk reports errors, which may pass.
+    /// The disk reports I/O errors, which may be transient.
     Unavailable,
     /// A file has wrong content, or stays unreadable on a disk that works.
     Damaged,
-    /// It lacks entries or a vote that it has acknowledged.
+    /// The store lacks entries or a vote that the member has acknowledged.
     LostEntries,
-    /// The others have gone on without entries that it may have.
+    /// The other members have continued without entries that this store may have, for example as a new cluster.
     Replaced,
 }
 
 impl Health {
-    /// From the best to the worst.
+    /// All values, from best to worst.
     pub const ALL: [Self; 7] =
         [Self::Sound, Self::Torn, Self::Full, Self::Unavailable, Self::Damaged, Self::LostEntries, Self::Replaced];
 
-    /// The worst fault counts. A store that is still open has got over a lack of space.
+    /// Returns the worst of `faults`. `Full` is ignored while the store is open, because it has then recovered from the
+    /// lack of space.
     pub fn of(faults: impl IntoIterator<Item = Self>, is_open: bool) -> Self {
         faults.into_iter().filter(|fault| !is_open || *fault != Self::Full).max().unwrap_or_default()
     }
 
-    /// Whether it may end without a repair, once the store is opened again.
+    /// Whether the fault may be transient, so that reopening the store can clear it without a repair.
     pub fn may_pass(self) -> bool {
         matches!(self, Self::Full | Self::Unavailable)
     }
 
-    /// Whether only another store ends it.
+    /// Whether the fault is permanent, so that the member needs a new store.
     pub fn needs_repair(self) -> bool {
         self >= Self::Damaged
     }
@@ -47,7 +48,7 @@ impl Health {
         self >= Self::LostEntries
     }
 
-    /// Its name for users, for other members, and in the store.
+    /// Returns the name that is shown to users, sent to other members, and persisted in the store.
     pub fn name(self) -> &'static str {
         match self {
             Self::Sound => "sound",
@@ -69,14 +70,14 @@ impl Health {
 /// What is wrong with a store.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fault {
-    /// The health that follows from it.
+    /// The kind of fault, expressed as the health that results from it.
     pub health: Health,
     /// What was found and where, in words for the user.
     pub what: String,
 }
 
 impl Fault {
-    /// Reads a fault as it is displayed.
+    /// Parses the output of `Display`, which is `health: description`.
     pub fn parse(text: &str) -> Option<Self> {
         let (name, what) = text.split_once(": ")?;
         Some(Self { health: Health::named(name)?, what: what.to_owned() })

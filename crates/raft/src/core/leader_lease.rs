@@ -1,7 +1,7 @@
-//! Proves that a leader still leads, by when it sent the messages that other members accepted.
+//! Tracks the followers' acknowledgements, from which the leader's lease is computed.
 //!
-//! A member that accepts a leader's message votes for no other member for some time after the message arrived. The
-//! leader counts a shorter time, from when it sent the message.
+//! A member that accepts a leader's message refuses to vote for anyone else for a fixed time after *receiving* it. The
+//! leader's lease is shorter and counts from *sending* it, so the lease expires before another leader can be elected.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,18 +12,21 @@ use crate::NodeId;
 /// Time since the process started.
 pub type Moment = Duration;
 
-/// When the leader sent the last message that each member accepted in the current term.
+/// What each member has acknowledged to the leader in the current term: the send time of the last message that it
+/// accepted, and its match index.
 #[derive(Clone, Debug, Default)]
 pub struct Acknowledgements {
     term: u64,
     sent: BTreeMap<NodeId, Moment>,
-    /// The last entry that each member said it has. Of two with the same entry, the one that said so first is greater.
+    /// Each member's match index, and the sequence number of the reply that first reported it. Of two members with the
+    /// same index, the one that replied first compares as greater.
     matched: BTreeMap<NodeId, (u64, Reverse<u64>)>,
     answers: u64,
 }
 
 impl Acknowledgements {
-    /// The member `by` accepted a message that was sent at `sent`.
+    /// Records that the member `by` accepted a message that was sent at `sent` in `term`. A newer term discards all
+    /// earlier acknowledgements, and an older one is ignored.
     pub fn accepted(&mut self, term: u64, by: NodeId, sent: Moment) {
         if term < self.term {
             return;
@@ -37,7 +40,8 @@ impl Acknowledgements {
         *last = sent.max(*last);
     }
 
-    /// The member `by` said in `term`, after [`Acknowledgements::accepted`], that it has the entries up to `index`.
+    /// Records that the member `by` has the entries up to `index`. Call it after [`Acknowledgements::accepted`] for the
+    /// same `term`.
     pub fn matches(&mut self, term: u64, by: NodeId, index: u64) {
         if term == self.term {
             self.answers += 1;
@@ -46,13 +50,14 @@ impl Acknowledgements {
         }
     }
 
-    /// The last entry that a member said it has in `term`.
+    /// Returns the match index of the member `by` in `term`: the last entry that it has acknowledged.
     pub fn matched(&self, term: u64, by: NodeId) -> Option<u64> {
         self.matched.get(&by).map(|(index, _)| *index).filter(|_| term == self.term)
     }
 
-    /// Whether a majority of each configuration had the entries of the member `spare` before it. So of two followers
-    /// with the same entries only one is spare.
+    /// Whether the quorum can do without the follower `spare`, because a majority of each configuration acknowledged
+    /// its entries before it did. Of two equally up-to-date followers in a cluster of three, only the slower one is
+    /// spare.
     pub fn is_spare(&self, term: u64, configs: &[BTreeSet<NodeId>], leader: NodeId, spare: NodeId) -> bool {
         let was_first = |voter: &&NodeId| **voter == leader || self.matched.get(voter) > self.matched.get(&spare);
         let has_majority =
@@ -65,8 +70,9 @@ impl Acknowledgements {
         self.sent.iter().filter(move |(_, sent)| **sent >= since).map(|(member, _)| *member)
     }
 
-    /// The last time at which a majority of each configuration followed `leader`; `None` if there was none. `own`:
-    /// until when the leader followed itself.
+    /// Returns the start of the lease: the latest time at which a majority of each configuration is known to have
+    /// followed `leader`, or `None` if there is no such majority. `own` counts as the time of the leader's own
+    /// acknowledgement.
     pub fn majority(&self, term: u64, configs: &[BTreeSet<NodeId>], leader: NodeId, own: Moment) -> Option<Moment> {
         let followed = |voter: &NodeId| {
             if *voter == leader {

@@ -1,4 +1,7 @@
 //! Decides which of two clusters has replaced the other.
+//!
+//! Disaster recovery, such as `--force-new-cluster`, creates a cluster with a new id, which remembers the ids of its
+//! predecessors. When a member of a predecessor sees that list, it must stop.
 
 use bytes::Bytes;
 
@@ -14,12 +17,12 @@ impl Lineage {
         Self(bytes.chunks(size_of::<ClusterId>()).filter_map(ClusterId::parse).collect())
     }
 
-    /// As it is sent and stored.
+    /// Encodes the lineage as concatenated cluster ids, for the wire and the store.
     pub fn bytes(&self) -> Bytes {
         self.0.iter().flat_map(|cluster| cluster.bytes()).collect()
     }
 
-    /// Adds those that it lacks.
+    /// Appends each of `clusters` that is not in the lineage yet.
     #[must_use]
     pub fn with(mut self, clusters: impl IntoIterator<Item = ClusterId>) -> Self {
         for cluster in clusters {
@@ -35,12 +38,13 @@ impl Lineage {
         &self.0
     }
 
-    /// Whether it names this cluster.
+    /// Whether `cluster` is among the replaced clusters.
     pub fn has(&self, cluster: ClusterId) -> bool {
         self.0.contains(&cluster)
     }
 
-    /// Whether the cluster `own`, which has this lineage, must give way to `other`.
+    /// Whether the cluster `own`, whose lineage is `self`, has been replaced by `other`, whose lineage is `theirs`. If
+    /// each lists the other, neither counts as replaced.
     pub fn gives_way(&self, own: ClusterId, other: ClusterId, theirs: &Self) -> bool {
         own != other && !self.has(other) && theirs.has(own)
     }

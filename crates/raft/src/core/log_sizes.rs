@@ -1,37 +1,38 @@
-//! Knows how many bytes the entries of a log have, and decides which of them are purged.
+//! Tracks the size of the log's entries in bytes, and decides how far the log may be purged.
 
 use std::collections::VecDeque;
 
-/// Sizes are known to this fraction of [`LogLimits::keep`], and to [`MAX_STEP`] at least.
+/// Sizes are tracked for ranges of entries. A range is closed when it reaches [`LogLimits::keep`] divided by this
+/// number, or [`MAX_STEP`] bytes if that is less.
 const STEPS: u64 = 16;
 const MAX_STEP: u64 = 64 << 10;
-/// Bytes that are purged at once. Appends wait meanwhile.
+/// Maximum bytes to remove in one purge, because appends wait while it runs.
 const MAX_PURGE: u64 = 64 << 20;
-/// Like [`LogLimits`], in entries. Each needs memory, however small it is.
+/// The counterparts of [`LogLimits`] as numbers of entries, because each entry needs memory however small it is.
 const KEEP_ENTRIES: u64 = 20_000;
 const MAX_ENTRIES: u64 = 500_000;
 
 /// How many bytes of log a member keeps beside its snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogLimits {
-    /// Bytes before the last snapshot, for members that are a little behind.
+    /// Bytes of log to keep although the last snapshot covers them, for followers that lag slightly.
     pub keep: u64,
-    /// Up to this size of its log, a leader also keeps all entries that a member lacks which answers.
+    /// Maximum size of the log, in bytes, up to which a leader also keeps every entry that a reachable follower lacks.
     pub most: u64,
 }
 
-/// The bytes of all entries up to the one at `index`.
+/// The end of a range of entries. `total` is the cumulative size in bytes of all entries up to `index`.
 #[derive(Clone, Copy, Debug)]
 struct Mark {
     index: u64,
     total: u64,
 }
 
-/// Sizes of the ranges of a log.
+/// The approximate sizes of a log's entries, as cumulative totals at the ends of ranges.
 #[derive(Clone, Debug)]
 pub struct LogSizes {
     limits: LogLimits,
-    /// Bytes before the first mark's entries.
+    /// Cumulative size of the purged entries, in bytes.
     purged: u64,
     marks: VecDeque<Mark>,
 }
@@ -42,7 +43,7 @@ impl LogSizes {
         Self { limits, purged: 0, marks: VecDeque::new() }
     }
 
-    /// The log has grown by `bytes`, and ends at `index` now.
+    /// Records that the log has grown by `bytes`, and now ends at `index`.
     pub fn add(&mut self, index: u64, bytes: u64) {
         let total = self.total() + bytes;
         self.truncate(index);
@@ -67,13 +68,13 @@ impl LogSizes {
         self.marks.drain(..count);
     }
 
-    /// Bytes of the entries after `after`, up to `last`.
+    /// Returns the approximate size in bytes of the entries after `after`, up to `last`.
     pub fn between(&self, after: Option<u64>, last: u64) -> u64 {
         self.total_at(last).saturating_sub(after.map_or(self.purged, |index| self.total_at(index)))
     }
 
-    /// The last entry to purge. `snapshot`: the last entry of the snapshot. `needed`: the first entry that a member
-    /// lacks which answers.
+    /// Returns the index up to which the log should be purged now, if any. `snapshot` is the last index that the
+    /// snapshot covers. `needed` is the first index that a reachable follower still lacks.
     pub fn last_to_purge(&self, snapshot: u64, needed: Option<u64>) -> Option<u64> {
         let unneeded = needed.map_or(Some(snapshot), |first| first.checked_sub(1));
         let wanted = self.last_within(self.total_at(snapshot).saturating_sub(self.limits.keep));
@@ -84,6 +85,7 @@ impl LogSizes {
         wanted.max(forced).min(Some(snapshot)).min(at_once)
     }
 
+    /// Returns the index of the last mark whose cumulative size is at most `total` bytes.
     fn last_within(&self, total: u64) -> Option<u64> {
         let count = self.marks.partition_point(|mark| mark.total <= total);
         Some(self.marks[count.checked_sub(1)?].index)
@@ -97,7 +99,7 @@ impl LogSizes {
         self.total_of(self.marks.partition_point(|mark| mark.index <= index))
     }
 
-    /// The total of the first `marks` marks.
+    /// Returns the cumulative size in bytes at the end of the first `marks` ranges.
     fn total_of(&self, marks: usize) -> u64 {
         marks.checked_sub(1).map_or(self.purged, |last| self.marks[last].total)
     }

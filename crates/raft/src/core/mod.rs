@@ -1,6 +1,9 @@
-//! Decisions without clock, network or disk: how long a leader leads, which member bootstraps a cluster, which members
-//! lose their votes, when a member without a leader is ready, which follower gets batches, whether a log is torn or
-//! damaged, how healthy a member is, which store is the best, and which cluster has replaced another.
+//! The crate's decision logic, free of clock, network and disk access.
+//!
+//! It decides how long a leader's lease lasts, which member bootstraps a cluster, which voters are removed, when a
+//! member without a leader is ready, and which follower gets its entries in batches. For recovery, it decides whether a
+//! broken log is an interrupted write or damage, how healthy a member is, which store is best to recover from, and
+//! which cluster has replaced another.
 
 mod batching;
 mod bootstrap;

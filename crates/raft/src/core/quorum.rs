@@ -1,18 +1,21 @@
-//! Decides which members lose their votes when some of them stop.
+//! Computes quorum sizes, and decides which voters the leader removes when members stop.
 
 use std::collections::BTreeSet;
 
 use crate::NodeId;
 
-/// Returns the voters to remove if `lost` do not continue: all that are lost, if the cluster then survives one more
-/// loss than with their votes. Otherwise none, so that they count again as soon as they return.
+/// Returns the voters to remove, given that the members in `lost` are stopping or unreachable.
+///
+/// All lost voters are removed if that lowers the quorum, so that the cluster tolerates one more failure. Otherwise
+/// none is, and they count again as soon as they return. For example, one lost voter of three stays, but two of five
+/// are removed.
 pub fn losing_votes(voters: &BTreeSet<NodeId>, lost: &BTreeSet<NodeId>) -> BTreeSet<NodeId> {
     let gone: BTreeSet<_> = voters.intersection(lost).copied().collect();
-    // The majority of the remaining voters is never larger than that of all.
+    // Removing voters never raises the quorum, so it either stays the same or drops.
     if majority(voters.len() - gone.len()) == majority(voters.len()) { BTreeSet::new() } else { gone }
 }
 
-/// Size of the smallest majority.
+/// Returns the quorum size for this number of voters.
 pub const fn majority(voters: usize) -> usize {
     voters / 2 + 1
 }

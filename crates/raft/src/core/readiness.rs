@@ -1,23 +1,26 @@
 //! Decides whether a member without a leader is ready.
 //!
-//! Kubernetes stops the next member when the last one is ready. So a member must not be ready before it votes again.
-//! But if there is no leader, only the next step of the rollout may bring one: at the first start, when upstream's
-//! replicas are replaced, or with `--force-new-cluster`.
+//! In a rolling update, Kubernetes stops the next member once the previous one is ready. So a member must normally not
+//! be ready before it votes again. But without a leader, only the next step of the rollout may bring one, so the member
+//! must not block it. That happens at the first start, when upstream's replicas are replaced, and with
+//! `--force-new-cluster`.
 
 use std::time::Duration;
 
 use super::{Answer, Moment, majority};
 
-/// Members that can elect a leader do so within this time.
+/// Time allowed for an election. Members that can elect a leader at all do so within it.
 const ELECTIONS: Duration = Duration::from_secs(10);
-/// A silent member may return for so long. Kubernetes waits as long for a node.
+/// How long to wait for an unreachable member that the quorum needs. Kubernetes waits equally long for a lost node.
 const RETURN: Duration = Duration::from_mins(5);
 
-/// Whether the cluster of a member lacks a leader.
+/// Tracks for how long a member has found no leader, and whether one can still be expected.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Leaderless {
-    /// This process has heard of a leader. If most members are silent afterwards, it is cut off or they have failed.
+    /// Whether this process has ever heard of a leader. If so, an unreachable majority means a partition or a failure,
+    /// and not a first start.
     had_leader: bool,
+    /// When the probes first found no leader.
     since: Option<Moment>,
     /// Since when a majority with logs has answered. No election could succeed before.
     can_elect_since: Option<Moment>,
@@ -25,12 +28,13 @@ pub struct Leaderless {
 }
 
 impl Leaderless {
-    /// This member or another one has a leader.
+    /// Records that this member or another one has a leader, which resets the timers.
     pub fn has_leader(&mut self) {
         *self = Self { had_leader: true, ..Self::default() };
     }
 
-    /// `answers`: of all members, this one included. `patience`: for how long a running member may seem silent.
+    /// Updates the state after a round of probes. `answers` has one element for each member, this one included.
+    /// `patience` is how long a running member may appear unreachable, for example because of stale DNS records.
     pub fn answered(&mut self, answers: &[Answer], now: Moment, patience: Duration) {
         if answers.contains(&Answer::Leads) {
             return self.has_leader();
@@ -44,7 +48,7 @@ impl Leaderless {
         } else if answers.len() - silent < majority {
             !self.had_leader && lasts >= patience
         } else if with_log + silent >= majority {
-            // The silent members may complete the majority, which the next step of a rollout would destroy.
+            // The unreachable members may still complete a quorum, which the next step of a rollout would destroy.
             lasts >= RETURN || with_log == 0
         } else {
             lasts >= ELECTIONS || with_log == 0

@@ -1,4 +1,4 @@
-//! What members tell of their stores, and which store is the best.
+//! The reports that members give about their stores, and the choice of the best store to recover a cluster from.
 
 use std::cmp::Reverse;
 use std::fmt;
@@ -6,53 +6,55 @@ use std::fmt;
 use super::Health;
 use crate::types::{ClusterId, LogId};
 
-/// What a store has.
+/// A summary of the data in a store.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Holdings {
-    /// `None` if the store is empty, or that part is unreadable.
+    /// The cluster that the store belongs to. `None` if the store is empty, or the id is unreadable.
     pub cluster: Option<ClusterId>,
-    /// The last entry of its log or state.
+    /// The last entry in the store's log or snapshot.
     pub last: Option<LogId>,
-    /// Entries up to that one whose effect may be unreadable.
+    /// Upper bound on the number of entries up to `last` that are lost to damage.
     pub missing: u64,
 }
 
 impl Holdings {
+    /// Returns the number of entries that are known to be readable.
     fn entries(&self) -> u64 {
         self.last.map_or(0, |last| last.index + 1).saturating_sub(self.missing)
     }
 }
 
-/// The part that a member has in Raft now.
+/// A member's current role in the cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Role {
-    /// It does not answer.
+    /// The member does not answer.
     #[default]
     Silent,
-    /// It does not use its store.
+    /// The member runs, but cannot use its store.
     Closed,
-    /// It has no leader, or no vote.
+    /// The member has no leader, or is not a voter.
     Waits,
-    /// It votes, and has a leader.
+    /// The member is a voter, and follows a leader.
     Follows,
-    /// It is proven to lead.
+    /// The member is the leader, and holds a valid lease.
     Leads,
 }
 
-/// What a member tells.
+/// One member's report on its role and its store.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Report {
-    /// Its `--id`.
+    /// The member's name, from `--id`.
     pub name: String,
-    /// Its part in Raft at the time of the report.
+    /// The member's role at the time of the report.
     pub role: Role,
-    /// The worst fault of its store.
+    /// The worst fault of the member's store.
     pub health: Health,
-    /// The cluster of its store.
+    /// The cluster that the member's store belongs to.
     pub cluster: Option<ClusterId>,
-    /// `None` if it is silent, of an earlier release, or has not read its closed store.
+    /// The data in the store. `None` if the member does not answer, runs an earlier release, or has not yet inspected a
+    /// store that it cannot use.
     pub holdings: Option<Holdings>,
-    /// Another cluster has replaced that of its store.
+    /// Whether the store's cluster has been replaced by another one.
     pub is_outdated: bool,
 }
 
@@ -76,10 +78,12 @@ impl fmt::Display for Report {
     }
 }
 
-/// The member from whose store a new cluster loses least; the first of equals. `None` if no store is known.
+/// Returns the report of the member from whose store a new cluster would lose the least data. The first one wins a tie.
+/// Returns `None` if no member reports any entries.
 ///
-/// Of whole logs, Raft's order finds the one with all that the others can have committed. A store with gaps is better
-/// only if it has more beyond that log than it may lack.
+/// Among undamaged logs, the most up-to-date one by Raft's rule has everything that the others can have committed. A
+/// store with unreadable entries wins only if it is ahead of that log by more entries than it may have lost. Stores of
+/// a replaced cluster count only if there are no others.
 pub fn best_store(reports: &[Report]) -> Option<&Report> {
     let known = || reports.iter().rev().filter_map(|it| Some((it, it.holdings.filter(|has| has.last.is_some())?)));
     let are_all_outdated = known().all(|(report, _)| report.is_outdated);

@@ -1,8 +1,8 @@
-//! Keeps a member whose log was torn out of elections.
+//! Keeps a member out of elections while its log is *torn*, that is, after it dropped an incomplete write from the end.
 //!
-//! Its disk cannot prove that it never acknowledged the dropped entries. If it did, they may be committed, and its vote
-//! could elect a leader without them. So it votes again only when a leader has completed its log, or when it knows the
-//! last entry of every voter.
+//! The member cannot tell whether it had acknowledged the dropped entries. If it had, they may be committed, and its
+//! vote could elect a leader that lacks them. So it votes again only when a leader has completed its log, or when it
+//! knows the last entry of every voter.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -15,14 +15,14 @@ use crate::node::Node;
 use crate::transport::codec;
 use crate::types::{ClusterId, Contact, LogId, Member, StorageError};
 
-/// Members that start together answer within this time. Afterwards a warning names the missing ones.
+/// How long to wait before a warning names the voters that do not answer. Members that start together answer sooner.
 const LONG_WAIT: Duration = Duration::from_secs(10);
 
-/// Compares the log of a node with those of the other voters, while it is torn.
+/// Compares a node's torn log with the logs of the other voters, to find out whether it may vote again.
 pub struct LogComparison {
-    /// When the warning is due; `None` afterwards.
+    /// When to warn about voters that do not answer. `None` once the warning is logged.
     warning: Option<Instant>,
-    /// Of a possible loss.
+    /// Whether a possible loss of data has already been recorded and logged.
     has_told: bool,
 }
 
@@ -31,8 +31,10 @@ impl LogComparison {
         Self { warning: Some(Instant::now() + LONG_WAIT), has_told: false }
     }
 
+    /// Runs one comparison if the log is torn and the node has no leader. If all voters answer and none has a longer
+    /// log, the abstention ends. If one has, the node may vote only for candidates whose log is as long as the longest.
     pub async fn attempt(&mut self, node: &Node) -> Result<(), StorageError> {
-        // Raft names the voters only a moment after its start.
+        // Right after the start, openraft has not published the voters yet.
         if !node.store().is_torn() || node.liveness().follows_leader() || node.voters().is_empty() {
             return Ok(());
         }
@@ -62,9 +64,9 @@ impl LogComparison {
     }
 }
 
-/// The last entries of the other voters. Fails with the names of those that do not answer.
+/// Returns the last log id of each other voter, or the names of the voters that do not answer.
 ///
-/// The dropped entries may have added voters. So this also asks all that another one names.
+/// The dropped entries may have added voters, so this also asks every voter that another member reports.
 async fn last_entries(node: &Node) -> Result<Vec<Option<LogId>>, Vec<String>> {
     let mut next: Vec<_> = node.voters().into_values().collect();
     let (mut asked, mut ends, mut silent) = (BTreeSet::from([node.member().name.clone()]), Vec::new(), Vec::new());
@@ -83,17 +85,17 @@ async fn last_entries(node: &Node) -> Result<Vec<Option<LogId>>, Vec<String>> {
     if silent.is_empty() { Ok(ends) } else { Err(silent) }
 }
 
-/// What a member has of this node's cluster.
+/// Another member's last log id and list of voters. Both are empty if it is not in this node's cluster.
 #[derive(Default)]
 struct Log {
     last: Option<LogId>,
     voters: Vec<Member>,
 }
 
-/// `None` if the member does not answer.
+/// Asks a member about its log. Returns `None` if it does not answer, or currently cannot use its store.
 async fn log_of(node: &Node, member: &Member) -> Option<Log> {
     let state = node.peers().probe(member).await?;
-    // The store that it cannot use may have the dropped entries.
+    // Its unusable store may still hold the dropped entries, so this counts as no answer.
     if state.had_log && state.stops {
         return None;
     }

@@ -1,9 +1,9 @@
-//! Replaces a lost leader as soon as voters may vote for another one.
+//! Speeds up failover by starting an election as soon as the voters' lease for the lost leader has expired.
 //!
-//! openraft starts an election 2.8 to 3.6 s after the last message of the leader: it adds a random election timeout to
-//! the lease that voters grant. This task does not wait for the timeout. Members stand one after another instead.
-//! No member waits for those with a shorter log, which it would refuse: a follower that
-//! [gets batches](crate::core::BatchDelay) has one.
+//! openraft waits 2.8 to 3.6 s after the leader's last message, because it adds a random election timeout to the lease.
+//! This task skips the timeout. The members become candidates one after another instead, in the order of their node
+//! ids. A member does not wait if all members before it have shorter logs, since it would refuse them its vote. That is
+//! typical of a follower that [gets its entries in batches](crate::core::BatchDelay).
 
 use std::time::Duration;
 
@@ -19,8 +19,8 @@ use crate::types::{Contact, Metrics};
 
 /// Interval of checks whether the leader is lost.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
-/// How much later the next member stands for election. Its node id is higher, so its vote prevails if the one before
-/// still waits.
+/// Delay between the candidacies of two consecutive members. The later one has the higher node id, so openraft ranks
+/// its vote higher if the earlier one is still a candidate.
 const DELAY_PER_MEMBER: Duration = Duration::from_millis(300);
 
 /// Makes this node a candidate when its leader is lost. For services that need a new leader sooner than openraft
@@ -30,7 +30,7 @@ pub struct CampaignTask {
 }
 
 impl CampaignTask {
-    /// `node` stands for election once its leader is lost.
+    /// Creates the task for `node`. It does nothing until it is run.
     pub fn new(node: Node) -> Self {
         Self { node }
     }
@@ -45,14 +45,14 @@ impl CampaignTask {
     }
 
     async fn replace_lost_leaders(&self) -> Result<(), BoxError> {
-        // Metrics may be outdated: a node stands once for each lost leader.
+        // Metrics may be stale, so remember the lost leader's vote and start only one election for it.
         let mut stood = None;
         loop {
             let metrics = self.node.metrics();
             if stood != Some(metrics.vote)
                 && self.has_turn(&metrics).await?
                 && self.node.majority_lacks_leader().await
-                // Comes last, because this node may vote while the others answer.
+                // Checked last, because this node may grant a vote while it waits for the answers.
                 && let Ok(_standing) = self.node.liveness().ballot().try_write()
                 && self.may_vote().await?
                 && self.node.is_eligible()
@@ -61,12 +61,14 @@ impl CampaignTask {
                 tracing::info!(term = metrics.current_term, "the leader is lost; this node stands for election");
                 self.node.raft().trigger().elect(false).await?;
             }
-            // A lost leader announces nothing: its messages only stop. No turn comes within a lease of the last one.
+            // Polls, because no event signals a lost leader. No election is due before the lease has expired.
             let lease = if metrics.state.is_leader() { VOTER_LEASE } else { self.node.liveness().follows_leader_for() };
             tokio::time::sleep(lease.max(CHECK_INTERVAL)).await;
         }
     }
 
+    /// Whether the leader is lost and this node is next to become a candidate: the members before it have had their
+    /// time, or all of them have shorter logs.
     async fn has_turn(&self, metrics: &Metrics) -> Result<bool, BoxError> {
         let liveness = self.node.liveness();
         let Some(earlier) = earlier(metrics).filter(|_| liveness.leader_lost_for(Duration::ZERO)) else {
@@ -75,7 +77,7 @@ impl CampaignTask {
         if liveness.leader_lost_for(delay_after(&earlier)) {
             return Ok(true);
         }
-        // A log that cannot be read only costs the head start.
+        // If the log cannot be read, this node just waits for its regular place in the order.
         let Ok(own) = self.node.store().clone().get_log_state().await.map(|log| log.last_log_id) else {
             return Ok(false);
         };
@@ -83,8 +85,8 @@ impl CampaignTask {
         Ok(matches!(timeout(CHECK_INTERVAL, theirs).await, Ok(Ok(theirs)) if theirs.iter().all(|last| *last < own)))
     }
 
-    /// Whether this node may vote for a new leader, itself included. Asks Raft's core, because metrics show a vote or a
-    /// new leader only when the disk has stored it.
+    /// Whether this node may vote for a new leader, itself included. It asks openraft's main loop directly, because the
+    /// metrics show a vote or a new leader only once that is on the disk.
     async fn may_vote(&self) -> Result<bool, BoxError> {
         let may_vote = self.node.raft().with_raft_state(|state| {
             let last_vote = state.vote_last_modified();
@@ -94,7 +96,8 @@ impl CampaignTask {
     }
 }
 
-/// The members that stand before this node; `None` if it has no vote, or no leader to replace.
+/// Returns the voters that become candidates before this node: those with a lower node id, except the lost leader.
+/// Returns `None` if this node is not a voter, or has no other leader to replace.
 fn earlier(metrics: &Metrics) -> Option<Vec<Contact>> {
     let (me, leader) = (metrics.id, metrics.vote.leader_id.node_id);
     let members = metrics.membership_config.membership();
@@ -103,7 +106,7 @@ fn earlier(metrics: &Metrics) -> Option<Vec<Contact>> {
     may_stand.then(|| members.voter_ids().filter(|id| *id < me && *id != leader).filter_map(contact).collect())
 }
 
-/// How long a node leaves the election to these members.
+/// Returns how long a node waits for the `earlier` members to win the election before it becomes a candidate itself.
 fn delay_after(earlier: &[Contact]) -> Duration {
     earlier.iter().map(|_| DELAY_PER_MEMBER).sum()
 }

@@ -1,5 +1,7 @@
-//! Determines from Raft's state whether this node is proven to lead and has applied all entries that may have been
-//! committed before.
+//! Decides from openraft's state whether this node may act as the leader. It must hold a valid lease, and have applied
+//! all entries that may have been committed before.
+//!
+//! The same task stops the node if openraft's *core*, its main loop, stalls, or if the store must no longer be used.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -22,14 +24,16 @@ use crate::transport::network::Peers;
 use crate::types::{ClusterId, Metrics};
 use crate::{HEARTBEAT, LEADER_LEASE};
 
-/// Interval of checks whether the proof of leadership has expired.
+/// Interval of checks whether the leader lease has expired.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
-/// With a durable state, the task reads the progress of the log at most so often, and not for each entry.
+/// Minimum interval between two reads of openraft's metrics with a durable state, unless the vote changes. Without it
+/// the task would wake for each log entry.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(50);
-/// Checks without a sign of the core, in total 30 s, after which the node gives up: its disk hangs. Counts checks
-/// instead of time, because a suspended process makes none.
+/// Number of consecutive checks (30 s in total) without activity of openraft's core, after which the node assumes that
+/// its disk hangs, and fails. Checks are counted instead of time, so that a suspended process does not reach the limit.
 const MAX_SILENT_CHECKS: u32 = 300;
-/// If a node is alone in its cluster and another cluster claims it for longer, it gives up its own.
+/// A node that is the only voter of its cluster fails once another cluster's leader has been sending it appends for
+/// this long. That shows that the node bootstrapped its own cluster by mistake.
 const CLAIM_LIMIT: Duration = Duration::from_secs(3);
 
 /// Why a node stops itself.
@@ -67,7 +71,8 @@ impl LeadershipTask {
         Self { compaction, ..self }
     }
 
-    /// Runs until stopped. Fails if Raft fails or does not respond, or if the store must leave it.
+    /// Runs until stopped. Fails if Raft fails or stalls, if the store must no longer be used, or if this node turns
+    /// out to belong to another cluster.
     pub async fn run(self, stop: CancellationToken) -> Result<(), BoxError> {
         let compaction = async {
             let Some(compaction) = &self.compaction else { return std::future::pending().await };
@@ -81,13 +86,16 @@ impl LeadershipTask {
         }
     }
 
+    /// Records that openraft's core is alive, unless a write to the log hangs.
     fn core_reported(&self) {
         if !self.store.hangs() {
             self.liveness.core_reported();
         }
     }
 
-    /// Two nodes with one id would both count as that voter. A member may be renamed, though.
+    /// Permanently bars the store from Raft if it is a copy of another configured member's store, because two nodes
+    /// with the same id would both count as that voter. If the name in the log is no longer configured, this member was
+    /// only renamed.
     async fn refuse_copied_log(&self, metrics: &Metrics) {
         if let Some(owner) = metrics.membership_config.membership().get_node(&self.local.id)
             && owner.name != self.local.member.name
@@ -97,12 +105,13 @@ impl LeadershipTask {
         }
     }
 
-    /// An idle core publishes nothing.
+    /// Sends openraft's core a no-op request once per heartbeat interval, because an idle core publishes no metrics
+    /// that would show that it is alive.
     async fn ping_core(&self) -> Result<Infallible, BoxError> {
         loop {
             self.raft.with_raft_state(|_| ()).await?;
             self.core_reported();
-            // Its answer is the only sign that its disk does not hang.
+            // Polls, because the core's answer is the only evidence that it is not blocked on the disk.
             self.liveness.tick(HEARTBEAT).await;
         }
     }
@@ -128,7 +137,7 @@ impl LeadershipTask {
                     changed?;
                     self.core_reported();
                 }
-                // Raft's state does not change when a proof expires, or while a disk hangs.
+                // openraft's metrics do not change when the lease expires, or while a disk hangs.
                 () = self.liveness.tick(CHECK_INTERVAL) => {}
             }
             silent_checks = if self.liveness.core_silence() < STATE_EXPIRES { 0 } else { silent_checks + 1 };

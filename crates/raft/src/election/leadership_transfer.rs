@@ -1,4 +1,4 @@
-//! Transfers leadership to another member: before this one stops, or because another one is fitter.
+//! Transfers leadership to another member, either before this one stops or because another one is better suited.
 
 use std::cmp::Reverse;
 use std::collections::VecDeque;
@@ -21,8 +21,8 @@ const RETRY: Duration = Duration::from_millis(250);
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Node {
-    /// Hands leadership to the most up-to-date member. Returns when another member leads, or after a time limit. If
-    /// this node does not lead, it only refuses writes and stands for no election from now on.
+    /// Prepares this node for shutdown: from now on it refuses writes and starts no election. If it leads, it also
+    /// transfers leadership to the most up-to-date voter, and returns when another member leads, or after a timeout.
     pub async fn transfer_leadership(&self) {
         self.raft().runtime_config().elect(false);
         if !self.gate().shut(CALL_TIMEOUT).await {
@@ -31,8 +31,8 @@ impl Node {
         self.transfer(|_| true).await;
     }
 
-    /// Hands leadership to a voter with a sound store whose name is `wanted`, and continues as its follower. Returns
-    /// whether another member leads now. Without such a voter nothing changes.
+    /// Transfers leadership to a voter that has an undamaged store and whose name satisfies `wanted`, and continues as
+    /// a follower. Returns whether another member leads now. Without such a voter nothing changes.
     pub async fn step_aside(&self, wanted: impl Fn(&str) -> bool) -> bool {
         let (peers, liveness) = (self.peers(), self.liveness());
         let followers = liveness.followers(liveness.now().saturating_sub(LEADER_LEASE));
@@ -45,14 +45,15 @@ impl Node {
         };
         let _resigned = Resigned::begin(self);
         self.gate().drain(CALL_TIMEOUT).await;
-        // The service has made promises that hold until then.
+        // Wait for the lease to expire, because the service has made promises that rely on it.
         tokio::time::sleep_until(until).await;
         self.transfer(|node| sound.iter().any(|state| state.node == node)).await
     }
 
-    /// Returns whether one of the `wanted` voters took over. The gate must be closed.
+    /// Waits briefly for a `wanted` voter to catch up, and asks it to start an election. Returns whether another member
+    /// leads afterwards. The caller must have closed the write gate.
     async fn transfer(&self, wanted: impl Fn(NodeId) -> bool) -> bool {
-        // The read log id is exact, but metrics may be outdated.
+        // Ask openraft's core for the log position, because its metrics may be stale.
         let read = tokio::time::timeout(CALL_TIMEOUT, self.raft().get_read_log_id(ReadPolicy::ReadIndex)).await;
         let Ok(Ok((last, _applied))) = read else { return false };
         let last = Some(*last.log_id());
@@ -95,7 +96,8 @@ impl Node {
                     continue;
                 }
             }
-            // Each request starts another election, and votes that slow disks are still storing are lost.
+            // Wait before asking again. Each request starts a new election, which voids the votes that slow disks are
+            // still storing.
             let patience = if asked.is_ok() { MIN_ELECTION_TIMEOUT } else { RETRY };
             let taken = metrics.wait_until(|m| m.current_leader.is_some_and(|leader| leader != m.id));
             if tokio::time::timeout(patience, taken).await.is_ok_and(|seen| seen.is_ok()) {
@@ -108,7 +110,7 @@ impl Node {
     }
 }
 
-/// While this exists, the node writes nothing and acts on no proof that it leads.
+/// A guard that blocks this node's writes and suspends its leader lease until it is dropped.
 struct Resigned<'a>(&'a Node);
 
 impl<'a> Resigned<'a> {

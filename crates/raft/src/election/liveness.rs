@@ -1,8 +1,8 @@
-//! When this node last had signs of life: of the leader that it follows, of the members that follow it, and of Raft's
-//! core.
+//! Tracks when this node last heard from its leader, from its followers, and from openraft's *core*, which is its main
+//! loop. The leader's lease and the voters' lease are computed from these times.
 //!
 //! openraft publishes its metrics from the loop that also waits for the log store. While a disk hangs, the last metrics
-//! remain and show no problem. So every sign here expires.
+//! remain and show no problem. So every sign of life here has a timestamp, and expires.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -17,10 +17,10 @@ use crate::core::{Acknowledgements, Answer, Leaderless, Moment};
 use crate::types::{ClusterId, LogId, Metrics, NodeId, StoredMembership};
 use crate::{LEADER_LEASE, VOTER_LEASE};
 
-/// A claim expires after this time. Leaders contact their members several times a second.
+/// A `Claim` expires if it is not repeated within this time. Leaders contact their members several times a second.
 const CLAIM_HOLDS: Duration = Duration::from_secs(2);
 
-/// Another cluster considers this node its member.
+/// Evidence that another cluster considers this node its member: that cluster's leader keeps sending it appends.
 #[derive(Clone, Copy, Debug)]
 struct Claim {
     by: ClusterId,
@@ -34,22 +34,24 @@ struct Signs {
     core: Moment,
     /// When this node last accepted a leader's message.
     leader: Option<Moment>,
-    /// The leader's commit index when this node began to follow it; `None` while it gets a snapshot.
+    /// The index that this node must apply to count as caught up: the leader's commit index when this node began to
+    /// follow it. `None` while it receives a snapshot.
     goal: Option<u64>,
     leaderless: Leaderless,
-    /// From members that follow this node.
+    /// What the followers have acknowledged to this node as their leader.
     acknowledgements: Acknowledgements,
     members: Arc<StoredMembership>,
     claim: Option<Claim>,
-    /// The last entry of the longest log, if all voters have named theirs to this node.
+    /// The highest last log id among the voters. It is set only if this node's log is torn and all voters have
+    /// reported.
     longest_log: Option<LogId>,
-    /// This node hands leadership over, and acts on no proof that it leads.
+    /// This node is transferring leadership, and treats its lease as invalid.
     resigns: bool,
     /// This node has asked to be removed, because its store is damaged.
     retires: bool,
 }
 
-/// Clones share the signs.
+/// A handle to the node's signs of life. Clones share the same state.
 #[derive(Clone, Debug)]
 pub struct Liveness {
     origin: Instant,
@@ -62,8 +64,9 @@ impl Liveness {
         Self { origin: Instant::now(), signs: Arc::default(), ballot: Arc::default() }
     }
 
-    /// Read while this node answers a candidate, and written while it decides to stand itself. A node that stood just
-    /// after it had voted would depose the leader that it has elected.
+    /// The lock that keeps voting and becoming a candidate apart. Hold it for reading while answering a vote request,
+    /// and for writing while deciding to start an election. A node that started one just after it had voted would
+    /// depose the leader that it has elected.
     pub fn ballot(&self) -> &RwLock<()> {
         &self.ballot
     }
@@ -72,15 +75,15 @@ impl Liveness {
         self.origin.elapsed()
     }
 
-    /// Sleeps until the next multiple of `interval`. So the regular checks of a node wake its process together, which
-    /// costs an idle one more than the checks do.
+    /// Sleeps until the next multiple of `interval` since the node's start. This aligns the node's periodic checks,
+    /// because waking an idle process costs more than the checks do.
     pub async fn tick(&self, interval: Duration) {
         let now = self.now();
         let passed = Duration::from_nanos((now.as_nanos() % interval.as_nanos()).try_into().unwrap_or_default());
         tokio::time::sleep_until(self.origin + now.saturating_sub(passed) + interval).await;
     }
 
-    /// The core showed that it runs.
+    /// Records that openraft's core is alive.
     pub fn core_reported(&self) {
         self.signs.lock().core = self.now();
     }
@@ -90,7 +93,8 @@ impl Liveness {
         self.now().saturating_sub(self.signs.lock().core)
     }
 
-    /// This node accepted a leader's message with this commit index.
+    /// Records that this node accepted a message from the leader. `committed` is its commit index, or `None` for a part
+    /// of a snapshot.
     pub fn leader_contacted(&self, committed: Option<u64>) {
         let continues = self.follows_leader() && committed.is_some();
         let mut signs = self.signs.lock();
@@ -103,7 +107,7 @@ impl Liveness {
         self.signs.lock().goal.is_some_and(|goal| applied >= Some(goal))
     }
 
-    /// This node votes, and has a leader.
+    /// Records that this node is a voter and has a leader, which resets the [`Leaderless`] state.
     pub fn settled(&self) {
         self.signs.lock().leaderless.has_leader();
     }
@@ -123,19 +127,20 @@ impl Liveness {
         !self.follows_leader_for().is_zero()
     }
 
-    /// How long it [follows its leader](Self::follows_leader) at least.
+    /// Returns the remaining time for which this node [follows its leader](Self::follows_leader) if no further message
+    /// arrives.
     pub fn follows_leader_for(&self) -> Duration {
         let last = self.signs.lock().leader;
         last.map_or(Duration::ZERO, |last| (last + VOTER_LEASE).saturating_sub(self.now()))
     }
 
-    /// Whether this node had a leader, and could have voted for another one for so long.
+    /// Whether this node had a leader, and the voter's lease for that leader expired at least `time` ago.
     pub fn leader_lost_for(&self, time: Duration) -> bool {
         let last = self.signs.lock().leader;
         last.is_some_and(|last| self.now().saturating_sub(last) >= VOTER_LEASE + time)
     }
 
-    /// The member `by` accepted a message that this node sent at `sent` as the leader of `term`.
+    /// Records that the member `by` accepted a message that this node sent at `sent` as the leader of `term`.
     pub fn accepted(&self, term: u64, by: NodeId, sent: Moment) {
         self.signs.lock().acknowledgements.accepted(term, by, sent);
     }
@@ -150,7 +155,7 @@ impl Liveness {
         self.signs.lock().acknowledgements.matched(term, by)
     }
 
-    /// Raft counts majorities among these members.
+    /// Updates the membership in which [`Liveness::is_spare`] counts quorums.
     pub fn set_members(&self, members: Arc<StoredMembership>) {
         self.signs.lock().members = members;
     }
@@ -161,7 +166,7 @@ impl Liveness {
         signs.acknowledgements.is_spare(term, signs.members.membership().get_joint_config(), leader, member)
     }
 
-    /// All voters have named their last entries, and this is the highest.
+    /// Records the highest last log id among the voters, once all of them have reported theirs.
     pub fn compared_logs(&self, longest: LogId) {
         self.signs.lock().longest_log = Some(longest);
     }
@@ -176,12 +181,12 @@ impl Liveness {
         self.signs.lock().acknowledgements.since(since).collect()
     }
 
-    /// Gives up the proof of leadership, or takes it back.
+    /// Suspends this node's leader lease during a leadership transfer, or restores it if `resigns` is false.
     pub fn resign(&self, resigns: bool) {
         self.signs.lock().resigns = resigns;
     }
 
-    /// This node asks to be removed, and so never to be added again.
+    /// Records that this node has asked to be removed because its store is damaged. This process then never rejoins.
     pub fn retire(&self) {
         self.signs.lock().retires = true;
     }
@@ -191,7 +196,7 @@ impl Liveness {
         self.signs.lock().retires
     }
 
-    /// Until when this node is proven to lead; `None` if it is not.
+    /// Returns when this node's leader lease expires, or `None` if it holds no valid lease.
     pub fn leads_until(&self, metrics: &Metrics) -> Option<Instant> {
         if metrics.state != ServerState::Leader {
             return None;
@@ -199,12 +204,12 @@ impl Liveness {
         let signs = self.signs.lock();
         let configs: &[BTreeSet<NodeId>] = metrics.membership_config.membership().get_joint_config();
         let followed = signs.acknowledgements.majority(metrics.current_term, configs, metrics.id, signs.core)?;
-        // A leader cannot commit anything while its own core is silent.
+        // A leader cannot commit anything while its own core is stalled.
         let until = self.origin + followed.min(signs.core) + LEADER_LEASE;
         (Instant::now() < until && !signs.resigns).then_some(until)
     }
 
-    /// The leader of another cluster sent this node log entries.
+    /// Records that the leader of the foreign cluster `by` sent this node an append, and so considers it a member.
     pub fn claimed(&self, by: ClusterId) {
         let now = self.now();
         let mut signs = self.signs.lock();

@@ -1,8 +1,9 @@
 //! Lets this node stand for election only while a majority has no leader.
 //!
-//! A candidate begins a new term, and the current leader steps down when it hears of it. So a member that was suspended
-//! or cut off would replace a healthy leader when it returns. The Raft thesis prevents this with Pre-Vote. Members of
-//! earlier releases do not answer openraft's, so this task asks with probes.
+//! A candidate begins a new term, and the current leader steps down when it sees that term. So a member that was
+//! suspended or partitioned would depose a healthy leader when it returns. The Raft thesis prevents this with Pre-Vote.
+//! Members of earlier releases do not answer openraft's Pre-Vote requests, so this task polls the voters with status
+//! probes instead.
 
 use std::time::Duration;
 
@@ -38,10 +39,10 @@ impl PreVoteTask {
         loop {
             comparison.attempt(&self.node).await?;
             let leads = self.node.metrics().state == ServerState::Leader;
-            // Comes last, because the node may begin to stop while the others answer.
+            // Eligibility is checked last, because the node may begin to stop while it waits for the answers.
             let may_stand = !leads && self.node.majority_lacks_leader().await && self.node.is_eligible();
             self.node.raft().runtime_config().elect(may_stand);
-            // A lost leader announces nothing: its messages only stop.
+            // Polls, because no event signals a lost leader.
             self.node.tick(CHECK_INTERVAL).await;
         }
     }

@@ -1,4 +1,4 @@
-//! Stops a leader's writes before it hands leadership over. Otherwise the next leader could lack the last entries, and
+//! Stops a leader's writes before it transfers leadership. Otherwise its successor could lack the last entries, and
 //! would not be elected.
 
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use tokio::sync::{RwLock, RwLockReadGuard};
 
-/// Open at first. Once shut it stays shut.
+/// A gate that each write to the log must pass. It starts open. It can be *paused* temporarily for a leadership
+/// transfer, or *shut* permanently for shutdown. Either makes it *closed*.
 #[derive(Debug, Default)]
 pub struct WriteGate {
     shut: AtomicBool,
@@ -16,23 +17,23 @@ pub struct WriteGate {
 }
 
 impl WriteGate {
-    /// Hold the guard while writing. Returns `None` if the gate is closed.
+    /// Admits one write, which counts as in flight until the guard is dropped. Returns `None` if the gate is closed.
     pub async fn enter(&self) -> Option<RwLockReadGuard<'_, ()>> {
         let writing = self.writing.read().await;
         (!self.is_closed()).then_some(writing)
     }
 
-    /// Whether this node is about to stop.
+    /// Whether the gate is closed permanently, because this node is about to stop.
     pub fn is_shut(&self) -> bool {
         self.shut.load(Ordering::Acquire)
     }
 
-    /// Whether this node hands leadership over, or is about to stop.
+    /// Whether the gate is paused or shut, so that it refuses writes.
     pub fn is_closed(&self) -> bool {
         self.is_shut() || self.paused.load(Ordering::Acquire)
     }
 
-    /// Closes the gate for a while, or ends that.
+    /// Pauses the gate, or ends the pause. A gate that is shut stays closed.
     pub fn pause(&self, is_paused: bool) {
         self.paused.store(is_paused, Ordering::Release);
     }
@@ -42,7 +43,8 @@ impl WriteGate {
         tokio::time::timeout(limit, self.writing.write()).await.is_ok()
     }
 
-    /// Closes the gate and waits until no write is running. Returns false if that takes longer than `limit`.
+    /// Closes the gate permanently, and waits until no write is running. Returns false if that takes longer than
+    /// `limit`.
     pub async fn shut(&self, limit: Duration) -> bool {
         self.shut.store(true, Ordering::Release);
         self.drain(limit).await

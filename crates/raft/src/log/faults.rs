@@ -1,5 +1,5 @@
-//! What has gone wrong with the files of a member. Whoever reads or writes them notes it here, because openraft keeps
-//! only the text of an error.
+//! Collects the faults found in a member's files. Code that reads or writes them records errors here directly, because
+//! openraft preserves only the text of an error and not its kind.
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
@@ -10,15 +10,17 @@ use parking_lot::Mutex;
 
 use crate::core::{Fault, Health};
 
-/// How EIO is displayed and debugged. Libraries pass on only such a text.
+/// How `EIO` appears in `Display` and `Debug` output. It is matched as text, because libraries pass on nothing else.
 const EIO: [&str; 2] = ["(os error 5)", "Os { code: 5,"];
 
-/// The first fault of each kind: later ones may follow from it. Clones share them.
+/// The known faults of a store. Only the first of each kind is kept, since later ones may be its consequences. Clones
+/// share the same set.
 #[derive(Clone, Debug, Default)]
 pub struct Faults(Arc<Mutex<BTreeMap<Health, String>>>);
 
 impl Faults {
-    /// What an error of a file of the store means. `None` for one of the set-up, such as a missing permission.
+    /// Classifies an I/O error on one of the store's files. Returns `None` if it points to the setup and not the store,
+    /// such as a missing permission.
     pub fn kind_of(error: &io::Error) -> Option<Health> {
         match error.kind() {
             ErrorKind::StorageFull | ErrorKind::QuotaExceeded => Some(Health::Full),
@@ -55,12 +57,12 @@ impl Faults {
         self.0.lock().extend(theirs);
     }
 
-    /// Returns whether there was such a fault.
+    /// Clears the fault of this kind, and returns whether there was one.
     pub(crate) fn forget(&self, kind: Health) -> bool {
         self.0.lock().remove(&kind).is_some()
     }
 
-    /// Whether there is such a fault.
+    /// Whether a fault of this kind is recorded.
     pub fn has(&self, kind: Health) -> bool {
         self.0.lock().contains_key(&kind)
     }
@@ -69,7 +71,7 @@ impl Faults {
         Health::of(self.0.lock().keys().copied(), is_open)
     }
 
-    /// The worst fault that can make a store fail.
+    /// Returns the worst recorded fault. `Torn` is left out, because a store keeps working with it.
     pub fn worst(&self) -> Option<Fault> {
         let faults = self.0.lock();
         faults.range(Health::Full..).next_back().map(|(health, what)| Fault { health: *health, what: what.clone() })

@@ -1,5 +1,7 @@
-//! Log, vote and snapshot in an embedded database (redb): in a file, or in memory if there is no path.
-//! From format 2 on, the log of a file is in the folder `<file>.d/log`.
+//! [`Store`] keeps a member's Raft log, vote and snapshot in the embedded database redb, in a file or in memory.
+//!
+//! In storage format 1, everything is in redb. From format 2 on, a store with a file appends new log entries to a
+//! write-ahead log in the folder `<file>.d/log`.
 //!
 //! Everything that Raft relies on is durable when a call returns, or when the [`writer`] reports it. Two values need no
 //! fsync of their own and become durable with the next write: a snapshot of entries that are still in the log, and the
@@ -50,11 +52,12 @@ use crate::types::{ClusterId, LogId, NodeId, StorageError, Work};
 
 const LOG: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("log");
 const META: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("meta");
-/// Cache of redb. The whole state is usually smaller.
+/// Size of redb's page cache. The whole database is usually smaller.
 const CACHE_BYTES: usize = 1 << 20;
-/// On a disk that needs longer for a sync, a second one for each vote could make elections fail.
+/// If a sync takes longer than this, redb's two-phase commit is turned off. Its second fsync for each vote could make
+/// elections time out.
 const SLOW_SYNC: Duration = Duration::from_millis(100);
-/// redb reports this progress of its recovery only when it drops its last commit.
+/// The range of progress values that redb's repair callback reports only when redb rolls back its last commit.
 const GOES_BACK: std::ops::Range<f64> = 0.2..0.4;
 
 // Keys of `META`.
@@ -66,16 +69,17 @@ const VOTE: &str = "vote";
 const PURGED: &str = "purged";
 const COMMITTED: &str = "committed";
 const SNAPSHOT: &str = "snapshot";
-/// Missing in format 1.
+/// The number of the storage format. The key is absent in format 1.
 const FORMAT: &str = "format";
-/// Exists while the log may lack acknowledged entries, because its torn tail was dropped.
+/// Exists while the log may lack acknowledged entries, because an incomplete write was dropped from its end.
 const TORN: &str = "torn";
-/// When a torn tail was last given up that may have been acknowledged, in seconds since 1970.
+/// Unix time, in seconds, at which a dropped and possibly acknowledged write last turned out to be unrecoverable.
 const POSSIBLE_LOSS: &str = "possible loss";
-/// The fault for which this store never takes part in Raft again.
+/// The fault that permanently bars this store from Raft, if there is one.
 const VERDICT: &str = "verdict";
+/// The ids of the clusters that this store's cluster has replaced.
 const LINEAGE: &str = "lineage";
-/// The write-ahead log was synced up to this byte at least.
+/// A byte offset up to which the write-ahead log is known to have been synced.
 const LOG_END: &str = "log end";
 
 /// Why the database cannot be opened.
@@ -104,7 +108,7 @@ pub enum OpenError {
     Damaged {
         /// Path of the folder.
         path: String,
-        /// The file and the place.
+        /// Which file is damaged, and where.
         what: String,
     },
     /// The store must not take part in Raft.
@@ -129,7 +133,7 @@ pub enum OpenError {
 }
 
 impl OpenError {
-    /// Notes this error, if it means a fault.
+    /// Records this error in `faults` if it indicates a problem with the store, such as damage or a full disk.
     pub fn note_in(&self, faults: &Faults) {
         match self {
             Self::Damaged { path, what } => faults.damaged(format!("{path}: {what}")),
@@ -138,7 +142,7 @@ impl OpenError {
             Self::Database { path, source } => match &**source {
                 redb::Error::Io(error) => faults.note_at(Path::new(path), error),
                 redb::Error::Corrupted(what) => faults.damaged(format!("{path}: {what}")),
-                // No release has written an older version of redb's format, so a bit of that number has flipped.
+                // No release has ever written an older version of redb's format, so the version number must be corrupt.
                 error @ redb::Error::UpgradeRequired(_) => faults.damaged(format!("{path}: {error}")),
                 _ => {}
             },
@@ -157,14 +161,16 @@ pub struct Identity {
     pub cluster: Option<ClusterId>,
 }
 
-/// What came before a store.
+/// Whether a store is the member's regular one, or takes the place of a store that has failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Origin {
-    /// No other store, or one that was replaced completely. The member may found a cluster.
+    /// The member's regular store: its first, or a replacement whose repair is complete. The member may bootstrap a
+    /// cluster.
     Own,
-    /// A damaged store that was set aside. The member joins a cluster, but bootstraps none.
+    /// A new store that replaces a damaged one. The member may join a cluster, but not bootstrap one.
     Replacement,
-    /// A store that cannot be used now. The member only answers probes, and may retire.
+    /// A placeholder while the real store cannot be used. The member only answers status probes, and may ask the leader
+    /// to remove it.
     StandIn,
 }
 
@@ -175,12 +181,12 @@ pub type Settling = Arc<dyn Fn() -> BoxFuture<'static, ()> + Send + Sync>;
 enum Medium {
     Memory,
     File,
-    /// A file that is only read.
+    /// A file that is opened read-only. redb's writes to it stay in memory.
     Overlay,
     Simulated(Settling),
 }
 
-/// The database. Clones share it.
+/// A member's persistent Raft state: its identity, log, vote and snapshot. Clones share the same database.
 #[derive(Clone)]
 pub struct Store {
     db: Arc<Database>,
@@ -199,17 +205,18 @@ struct Shared {
     /// Folder of the write-ahead log. Without one, the log stays in redb in all formats.
     folder: Option<PathBuf>,
     wal: OnceLock<Wal>,
-    /// Takes the place of `wal` if the store is only read. With the bytes of its torn tail.
+    /// Replaces `wal` if the store is opened read-only. The number is the size in bytes of an incomplete write at its
+    /// end.
     stopped_wal: OnceLock<(StoppedWal, Option<usize>)>,
     tail: Mutex<Tail>,
     queue: Mutex<Queue>,
     /// The last sync took longer than [`SLOW_SYNC`].
     is_slow: AtomicBool,
-    /// redb has dropped its last commit when it was opened.
+    /// Whether redb rolled back its last commit when it was opened.
     went_back: AtomicBool,
     possible_loss: AtomicU64,
     lineage: Mutex<Lineage>,
-    /// Those of the store for which this one stands in.
+    /// For an [`Origin::StandIn`], a summary of the data in the real store.
     holdings: Mutex<Option<Holdings>>,
 }
 
@@ -285,25 +292,25 @@ impl Store {
             Self { db: Arc::new(db), medium, shared, faults: Faults::default(), origin: Origin::Own, done: None };
         store.read_format().map_err(fail)?;
         store.recall().map_err(fail)?;
-        // Further damage does not lift a verdict.
+        // If the store is already barred from Raft, report that fault and not the new error.
         store.open_known_wal().map_err(|error| store.check_verdict().err().map_or(error, OpenError::from))?;
         Ok(store)
     }
 
-    /// Calls `tell` with the duration of each append and snapshot.
+    /// Registers a callback that gets the duration of each append and snapshot.
     #[must_use]
     pub fn when_done(self, tell: impl Fn(Work, Duration) + Send + Sync + 'static) -> Self {
         Self { done: Some(Arc::new(tell)), ..self }
     }
 
-    /// Notes errors in `faults`.
+    /// Makes the store record its faults in `faults`, including those that it has found so far.
     #[must_use]
     pub fn watched_by(self, faults: Faults) -> Self {
         faults.take_from(&self.faults);
         Self { faults, ..self }
     }
 
-    /// Says what came before this store.
+    /// Sets the store's [`Origin`], which is [`Origin::Own`] by default.
     #[must_use]
     pub fn with_origin(self, origin: Origin) -> Self {
         Self { origin, ..self }
@@ -317,12 +324,15 @@ impl Store {
         self.origin
     }
 
+    /// Converts a redb error, and records it as a fault if it indicates one.
     fn failed(&self, error: redb::Error) -> StorageError {
         let error = io_error(error);
         self.faults.note(&error);
         error
     }
 
+    /// Reports an operation that began at `since` to the `when_done` callback. For an append, also notes whether the
+    /// disk is slow.
     pub(crate) fn done(&self, work: Work, since: Instant) {
         if work == Work::Append {
             self.shared.is_slow.store(since.elapsed() > SLOW_SYNC, Ordering::Relaxed);
@@ -337,19 +347,20 @@ impl Store {
         !matches!(self.medium, Medium::Memory)
     }
 
-    /// Whether the log belongs to a durable state.
+    /// Whether the sizes of the log's entries are tracked, which is the case for a [`Durable`](crate::Durable) state.
     pub(crate) fn is_tracked(&self) -> bool {
         self.shared.tail.lock().sizes.is_some()
     }
 
-    /// How far the log is, for a follower whose last entry is `matched`; `None` unless the log is tracked.
+    /// Returns the log's positions relative to a follower whose match index is `matched`. Returns `None` unless sizes
+    /// are tracked.
     pub(crate) fn progress(&self, matched: u64) -> Option<Progress> {
         let last = self.shared.tail.lock().last();
         let last = last.filter(|_| self.is_tracked())?;
         Some(Progress { last, committed: self.committed()?.index, lacking_bytes: self.log_bytes(Some(matched), last) })
     }
 
-    /// Bytes of the entries after `after`, up to `last`; 0 unless the log is tracked.
+    /// Returns the size in bytes of the entries after `after`, up to `last`. Returns 0 unless sizes are tracked.
     pub(crate) fn log_bytes(&self, after: Option<u64>, last: u64) -> u64 {
         self.shared.tail.lock().sizes.as_ref().map_or(0, |sizes| sizes.between(after, last))
     }
@@ -384,13 +395,13 @@ impl Store {
         identify().map_err(|e| self.failed(e))
     }
 
-    /// The log belongs to `cluster` from now on.
+    /// Durably records that the log belongs to `cluster`.
     pub async fn join(&self, cluster: ClusterId) -> Result<(), StorageError> {
         let put = move |store: &Self| store.put(CLUSTER, &cluster.bytes(), Durability::Immediate);
         self.run(put).await.map_err(|e| self.failed(e))
     }
 
-    /// Like [`Store::join`], during the start.
+    /// Like [`Store::join`], but blocking, for use during startup.
     pub(crate) fn set_cluster(&self, cluster: ClusterId) -> Result<(), StorageError> {
         self.put(CLUSTER, &cluster.bytes(), Durability::Immediate).map_err(|e| self.failed(e))
     }
@@ -421,8 +432,8 @@ impl Store {
         self.raw(key)?.map(|bytes| decode(&bytes)).transpose()
     }
 
-    /// Commits in two phases, unless the disk is slow. Otherwise redb takes a flipped bit in its last commit for a power
-    /// cut, and silently goes back to the commit before.
+    /// Runs a write transaction. It uses two-phase commit unless the disk is slow. Without that, redb mistakes a
+    /// flipped bit in its last commit for a power cut, and silently rolls back to the previous commit.
     fn write(&self, durability: Durability, run: impl FnOnce(&WriteTransaction) -> Io<()>) -> Io<()> {
         let mut write = self.db.begin_write()?;
         write.set_two_phase_commit(matches!(self.medium, Medium::File) && !self.shared.is_slow.load(Ordering::Relaxed));
@@ -447,10 +458,11 @@ impl Store {
         self.get(SNAPSHOT).map_err(|e| self.failed(e))
     }
 
-    /// Replaces the snapshot. `received`: the snapshot came from a leader and must be durable, because this member
-    /// never had its entries. It also replaces the log up to its last entry.
+    /// Replaces the stored snapshot. If it was `received` from a leader, it is synced immediately, because this member
+    /// never had its entries, and the log is purged up to its last entry.
     ///
-    /// Does nothing if the log begins later: the member received a newer snapshot while it made this one.
+    /// Does nothing if the log is already purged beyond the snapshot. That happens if the member received a newer
+    /// snapshot while it was building this one.
     pub(crate) async fn save_snapshot(&self, snapshot: wire::Snapshot, received: bool) -> Result<(), StorageError> {
         let save = move |store: &Self| store.put_snapshot(&snapshot, received);
         self.run(save).await.map_err(|e| self.failed(e))
@@ -504,8 +516,9 @@ impl Store {
         })
     }
 
-    /// Makes this the log of a new cluster that starts after `last`, the last of all entries. If there were none, the log
-    /// belongs to a new member again. `snapshot` is `None` if a checkpoint has the entries.
+    /// Reassigns the store to the new cluster `cluster`, whose log starts after `last`, the old log's last entry. If
+    /// the old log was empty, the store becomes that of a new member again. `snapshot` is the state up to `last`, or
+    /// `None` if a checkpoint already holds it.
     pub(crate) fn replace_cluster(
         &self,
         cluster: ClusterId,
@@ -532,8 +545,8 @@ impl Store {
         replaced.and_then(|()| self.finish_purge()).map_err(|e| self.failed(e))
     }
 
-    /// Computes something that takes long, on a blocking thread. A simulation must not have a second thread, because
-    /// the order of events would depend on it.
+    /// Runs slow, synchronous work on a blocking thread. With a simulated disk it runs inline, because a second thread
+    /// would make the order of events nondeterministic.
     pub(crate) async fn compute<T: Send + 'static>(
         &self,
         run: impl FnOnce() -> T + Send + 'static,

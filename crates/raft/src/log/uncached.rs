@@ -1,11 +1,12 @@
-//! Reads what a disk has. The page cache hides a bit that flipped there, and shows data whose sync has failed.
+//! Reads files from the disk instead of the page cache. The cache would hide a bit that has flipped on the disk, and
+//! would return data whose fsync has failed.
 
 use std::fs::File;
 use std::io::{self, Read as _};
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
-/// Opens a file, and drops its pages from the cache, except those that are still to be written.
+/// Opens a file. On Linux, also evicts its pages from the page cache, except dirty ones.
 pub fn open(path: &Path) -> io::Result<File> {
     let file = File::open(path)?;
     #[cfg(target_os = "linux")]

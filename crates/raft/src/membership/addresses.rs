@@ -1,7 +1,8 @@
-//! Addresses of the other members: those in this node's list, and those that it learnt from requests and replies.
+//! The addresses of the other members. *Listed* members come from this node's configured member list. *Unlisted* ones
+//! were learned from requests and replies.
 //!
-//! DNS may resolve a name to an outdated address for half a minute, and a pod returns with another one. So members also
-//! tell each other a *direct* address, which has their IP address.
+//! A restarted pod has a new IP address, but DNS may return the old one for half a minute. So besides the
+//! configured *named* address, members advertise a *direct* address to each other, which is their `ip:port`.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -16,15 +17,15 @@ use crate::types::Member;
 /// Addresses of members by name.
 pub type Members = BTreeMap<String, String>;
 
-/// Limit for members that contacted this node but are not in its list. Above the size of any cluster.
+/// Maximum number of unlisted members to remember. It is above the size of any real cluster.
 const MAX_UNLISTED: usize = 16;
-/// A running member is found within this time by its name: the DNS of Kubernetes caches answers for up to 30 s, also
-/// that a name does not exist.
+/// How long a running member may be unreachable by its DNS name. Kubernetes' DNS caches answers for up to 30 s,
+/// including negative ones.
 const DNS_PATIENCE: Duration = Duration::from_secs(35);
-/// The same without DNS. Members can hold two elections in this time.
+/// How long to wait for a running member when no DNS name is involved. It is long enough for two elections.
 pub const PATIENCE: Duration = Duration::from_secs(5);
 
-/// The direct address that a member told last.
+/// The direct address that a member advertised most recently.
 #[derive(Debug)]
 struct Direct {
     address: SocketAddr,
@@ -49,7 +50,7 @@ pub struct Addresses {
 }
 
 impl Addresses {
-    /// `listed`: as `--initial-cluster` names them.
+    /// Creates the address book of the member `own_name`. `listed` is the member list from `--initial-cluster`.
     pub fn new(own_name: String, listed: Members) -> Self {
         Self { own_name, listed, unlisted: Mutex::default(), direct: Mutex::default() }
     }
@@ -68,8 +69,8 @@ impl Addresses {
         }
     }
 
-    /// Forgets these members, except those in the list and those that contacted this node within [`GONE_AFTER`]: a
-    /// leader that this node does not reach may still reach this node.
+    /// Forgets the unlisted members among `names`, unless they contacted this node within [`GONE_AFTER`]. A leader that
+    /// this node cannot reach may still be able to reach this node.
     pub fn forget(&self, names: &[String]) {
         self.unlisted.lock().retain(|name, member| !names.contains(name) || member.last_seen.elapsed() < GONE_AFTER);
     }
@@ -87,13 +88,14 @@ impl Addresses {
         self.listed.keys()
     }
 
-    /// For how long a running member may seem silent.
+    /// Returns how long a running member may appear unreachable. That is longer if any address is a DNS name.
     pub fn patience(&self) -> Duration {
         let has_names = self.others().iter().any(|member| member.address.parse::<SocketAddr>().is_err());
         if has_names { DNS_PATIENCE } else { PATIENCE }
     }
 
-    /// A member told its direct address, which may be empty. A new one is used at once.
+    /// Records the direct address that a member advertised. An empty or invalid one is ignored, and a new one is used
+    /// immediately.
     pub fn told(&self, name: &str, address: &str) {
         let Ok(address) = address.parse() else { return };
         let mut direct = self.direct.lock();
@@ -115,21 +117,23 @@ impl Addresses {
         }
     }
 
-    /// The address of a member that is not in use, if it has two.
+    /// Returns the member's fallback address: the named one if the direct one is in use, and vice versa. `None` if no
+    /// direct address is known.
     pub fn spare(&self, member: &Member) -> Option<String> {
         let direct = self.direct.lock();
         let Direct { address, is_used } = direct.get(&member.name)?;
         Some(if *is_used { self.named(member) } else { address.to_string() })
     }
 
-    /// The member answered at `address`, and not at its other one.
+    /// Switches to `address`, after the member answered there and not at its other address.
     pub fn prefer(&self, member: &Member, address: &str) {
         if let Some(direct) = self.direct.lock().get_mut(&member.name) {
             direct.is_used = direct.address.to_string() == address;
         }
     }
 
-    /// This node's own list is newer than the address that the member gave when it joined.
+    /// Returns the member's named address. This node's configured list takes precedence, because it is newer than the
+    /// address that the member gave when it joined.
     fn named(&self, member: &Member) -> String {
         self.listed.get(&member.name).unwrap_or(&member.address).clone()
     }

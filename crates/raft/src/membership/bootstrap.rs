@@ -25,13 +25,15 @@ use crate::types::{ClusterId, Contact, Member, NodeId};
 const RETRY_MS: std::ops::Range<u64> = 150..450;
 /// Interval of checks whether this node is still a member.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// The leader continues with the request after this time, so it may be sent again.
+/// Timeout of a join request. The leader keeps replicating to the new member after it, so the request is simply
+/// repeated.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Members that start together find each other within this time. Afterwards a warning names the missing ones.
+/// How long a member without a log waits for the others before it logs a warning with the reason. Members that start
+/// together find each other sooner.
 const LONG_WAIT: Duration = Duration::from_secs(30);
 
-/// The cluster cannot continue.
+/// The cluster has permanently lost its quorum, and this member has no log on disk to recover it from.
 #[derive(Debug, thiserror::Error)]
 #[error("most members of cluster {cluster} lost their logs, and this one keeps its own in memory only")]
 pub struct MajorityLost {
@@ -43,9 +45,10 @@ pub struct MembershipTask {
     node: Node,
     started: Instant,
     waiting: Option<Waiting>,
-    /// Cluster of a leader that does not match this log. Remembered, so that the warning is logged once.
+    /// The last foreign cluster whose leader this node has found. It is remembered so that the warning is logged only
+    /// once.
     foreign: Option<ClusterId>,
-    /// Each attempt finds a lost majority again, until a person acts.
+    /// Rate limit of the warning about a lost quorum, which every attempt would repeat until an operator intervenes.
     lost_majority: LogLimiter<()>,
 }
 
@@ -101,7 +104,7 @@ impl MembershipTask {
             if self.is_settled() {
                 tries = 0;
                 self.node.liveness().settled();
-                // A lost leader announces nothing: its messages only stop.
+                // Polls, because no event signals a lost leader.
                 self.node.tick(CHECK_INTERVAL).await;
                 continue;
             }
@@ -112,10 +115,11 @@ impl MembershipTask {
         }
     }
 
-    /// Whether this node is a voter with its current address. A node that is about to stop does not ask for anything.
+    /// Whether there is nothing to do, because this node leads or follows as a voter with its current address. Also
+    /// true if the node is about to stop or cannot use its store, since it must not join then.
     ///
-    /// The node's own log decides. A leader lists a new voter before a majority has stored it, and the next leader may
-    /// not have it.
+    /// The membership is taken from this node's own log, and not from the leader's. A leader lists a new voter before
+    /// that change is committed, and the next leader may not have it.
     fn is_settled(&self) -> bool {
         let belongs = self.node.leads_until().is_some() || self.node.liveness().follows_leader();
         let local = self.node.local();
@@ -166,8 +170,8 @@ impl MembershipTask {
         others
     }
 
-    /// Notes whether there is a leader that this node could follow. One of another cluster does not count: it may have
-    /// to be stopped before the cluster of this log continues.
+    /// Updates the readiness state with whether there is a leader that this node could follow. The leader of another
+    /// cluster does not count, because it may have to be stopped before this node's cluster can continue.
     fn check_readiness(&self, others: &[Probed], is_blank: bool) {
         let local = self.node.local();
         let answers_itself = |leader: &wire::Member| {
@@ -187,10 +191,11 @@ impl MembershipTask {
         self.node.liveness().members_answered(&answers, local.addresses.patience());
     }
 
-    /// Acts for a node without a log.
+    /// Joins the leader's cluster, bootstraps a new one, or waits. Only for a node without a log.
     async fn bootstrap_or_join(&mut self, others: &[Probed]) -> Result<(), BoxError> {
         let options = self.node.options();
-        // One that has set its log aside waits for a leader too, and only force ends that.
+        // A member that has discarded a damaged log is waiting for a leader too. Only with `--force-new-cluster` does
+        // it count as a member without a cluster.
         let is_empty = |other: &Probed| other.state.as_ref().is_some_and(|state| state.had_log && !state.stops);
         let answer = |other| if options.force_new_cluster && is_empty(other) { Answer::Blank } else { other.answer() };
         let answers = others.iter().map(|other| (other.member.name.as_str(), answer(other))).collect();
@@ -233,7 +238,8 @@ impl MembershipTask {
         }
     }
 
-    /// A member that is forced to found a cluster first gives the others time to be found, and to elect a leader.
+    /// Returns how long after its start this node waits before it bootstraps a cluster. With `--force-new-cluster` the
+    /// wait is extended, so that the other members can be found and can elect a leader first.
     fn bootstrap_delay(&self, others: &[Probed]) -> Duration {
         let options = self.node.options();
         let are_all_blank = others.iter().all(|other| other.answer() == Answer::Blank);
@@ -288,12 +294,13 @@ impl MembershipTask {
     }
 }
 
-/// The member that is proven to lead, and its state.
+/// Returns the member that holds a valid leader lease, and its reply to the probe.
 fn leader_among(others: &[Probed]) -> Option<(&Member, &wire::ProbeReply)> {
     others.iter().find_map(|other| Some((&other.member, other.state.as_ref().filter(|state| state.leads)?)))
 }
 
-/// Differs between members and attempts, so that members do not ask at the same time.
+/// Returns the delay before the next attempt. It has jitter by node id and attempt, so that members do not retry in
+/// step.
 fn pause(node: NodeId, tries: u64) -> Duration {
     let spread = RETRY_MS.end - RETRY_MS.start;
     Duration::from_millis(RETRY_MS.start + mix(node.wrapping_add(tries)) % spread)

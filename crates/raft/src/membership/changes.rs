@@ -1,4 +1,7 @@
-//! Changes of the cluster's members. The leader makes one at a time, and only adds or removes.
+//! Membership changes, which run on the leader one at a time. Each change adds or removes members; the configuration is
+//! never overwritten with the configured list.
+//!
+//! A member that lost its log rejoins with the same name and a new node id. Its old node ids are its *predecessors*.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,19 +24,19 @@ use crate::types::{Member, Membership, Metrics, NodeId};
 
 /// Interval of checks which members have answered.
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
-/// Checks without an answer, in total 2 s, after which a voter is lost. After an election, a slow disk needs a part of
-/// this time to store the vote and the first entry. Counts checks instead of time, because a suspended process makes
-/// none.
+/// Number of checks (2 s in total) without an answer, after which a voter counts as lost. After an election, a slow
+/// disk needs part of this time to store the vote and the first entry. Checks are counted instead of time, so that a
+/// suspended leader does not reach the limit.
 const MAX_SILENT_CHECKS: u32 = 100;
 /// Time for a new member to catch up. If it takes longer it asks again, and continues where it was.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
-/// A change of voters needs two commits. A leader that cannot commit stops leading earlier.
+/// Timeout of a membership change, which needs two commits. A leader that cannot commit loses its lease much sooner.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 type Change = ChangeMembers<NodeId, Member>;
 
-/// Clones share the lock.
+/// Performs membership changes. Clones share the lock that serializes them.
 #[derive(Clone)]
 pub struct MembershipChanges {
     raft: Raft,
@@ -51,11 +54,12 @@ impl MembershipChanges {
     /// See [`Node::common_format`](crate::Node::common_format).
     pub(crate) async fn common_format(&self) -> Option<u32> {
         let (format, members) = self.readable_format().await?;
-        // A member that joins later is checked by the guard.
+        // `FormatGuard` checks any member that joins after this point.
         (self.formats.expect(format) && self.members().await.ok()? == members).then_some(format)
     }
 
-    /// The newest format that all read, and the members that were asked.
+    /// Returns the newest storage format that all members and all reachable configured peers can read, and the
+    /// membership that was probed. Returns `None` if a member does not answer.
     pub(crate) async fn readable_format(&self) -> Option<(u32, Membership)> {
         let (peers, local, members) = (&self.peers, &self.peers.local, self.members().await.ok()?);
         let others = members.nodes().filter(|(id, _)| **id != local.id);
@@ -69,7 +73,7 @@ impl MembershipChanges {
         Some((format, members))
     }
 
-    /// Reads the members from Raft's core, because metrics may be outdated.
+    /// Reads the membership from openraft's main loop, because its metrics may be stale.
     async fn members(&self) -> Result<Membership, Status> {
         let members = self.raft.with_raft_state(|state| state.membership_state.effective().membership().clone());
         members.await.map_err(|e| Status::unavailable(e.to_string()))
@@ -83,7 +87,8 @@ impl MembershipChanges {
         Ok(())
     }
 
-    /// Brings a member up to date, then gives it a vote and removes its predecessors.
+    /// Adds a member as a learner and waits for it to catch up. Then promotes it to a voter and removes its
+    /// predecessors.
     pub(crate) async fn add(&self, node: NodeId, member: Member, newest_format: u32) -> Result<(), Status> {
         self.confirm_leadership().await?;
         drop(self.formats.admit(&member.name, newest_format).await?);
@@ -105,7 +110,8 @@ impl MembershipChanges {
         Ok(())
     }
 
-    /// Removes predecessors without a vote. They would otherwise add up if the member never catches up.
+    /// Removes the predecessors that are still learners. They would otherwise accumulate if the member never catches
+    /// up.
     async fn remove_learning_predecessors(&self, node: NodeId, name: &str) -> Result<(), Status> {
         let _changing = self.changing.lock().await;
         let members = self.members().await?;
@@ -121,7 +127,8 @@ impl MembershipChanges {
     /// it: a voter that does not answer could cost the majority.
     async fn catch_up(&self, node: NodeId, member: Member, newest_format: u32) -> Result<(), Status> {
         let asked = self.peers.liveness.now();
-        // A member asks again while it gets a snapshot, and a change of members could interrupt that.
+        // A member repeats its join request while it receives a snapshot. Adding it again could interrupt that
+        // transfer.
         if self.members().await?.get_node(&node).is_none() {
             let _admitted = self.formats.admit(&member.name, newest_format).await?;
             self.raft.add_learner(node, member, false).await.map_err(refused)?;
@@ -138,7 +145,7 @@ impl MembershipChanges {
         if state == ServerState::Leader { Ok(()) } else { Err(Status::failed_precondition("leadership is lost")) }
     }
 
-    /// Does nothing for an unknown node id.
+    /// Commits a member's new name or address, if it has changed. Does nothing for an unknown node id.
     pub(crate) async fn update_address(&self, node: NodeId, member: &Member) -> Result<(), Status> {
         let _changing = self.changing.lock().await;
         if self.members().await?.get_node(&node).is_some_and(|known| known != member) {
@@ -147,7 +154,8 @@ impl MembershipChanges {
         Ok(())
     }
 
-    /// A member is about to stop. Removes it and lost members, as far as [`Shrinking`] allows.
+    /// Handles the announcement that `node` is about to stop. Removes it and any other stopping or unreachable voters,
+    /// as far as the [`Shrinking`] policy allows.
     pub(crate) async fn remove_stopping(&self, node: NodeId) -> Result<(), Status> {
         match self.peers.local.shrinking {
             Shrinking::WhenMembersStop => self.remove_lost(node).await,
@@ -155,7 +163,7 @@ impl MembershipChanges {
         }
     }
 
-    /// Removes those of the lost voters that are not wanted any more.
+    /// Removes the stopping or unreachable voters that the roster or the configured list no longer wants.
     async fn remove_unwanted(&self, node: NodeId) -> Result<(), Status> {
         let members = self.members().await?.nodes().map(|(id, member)| (*id, member.clone())).collect();
         let unwanted = self.peers.local.unwanted(&members).await;
@@ -166,7 +174,8 @@ impl MembershipChanges {
         if gone.is_empty() { Ok(()) } else { self.remove(&gone).await }
     }
 
-    /// Removes all lost voters if the cluster then survives one more loss: see [`losing_votes`].
+    /// Removes all stopping or unreachable voters, if the cluster then tolerates one more failure. See
+    /// [`losing_votes`].
     async fn remove_lost(&self, node: NodeId) -> Result<(), Status> {
         let lost = self.lost_voters(node).await?;
         let _changing = self.changing.lock().await;
@@ -178,13 +187,13 @@ impl MembershipChanges {
 
     /// Other voters that are about to stop or do not follow this leader. `leaving` asked to be removed.
     ///
-    /// Only their current answers count. Earlier ones may be outdated, and a leader that was just elected has none.
+    /// The voters are probed afresh, because earlier answers may be stale, and a newly elected leader has none.
     async fn lost_voters(&self, leaving: NodeId) -> Result<BTreeSet<NodeId>, Status> {
         let (peers, members) = (&self.peers, self.members().await?);
         let others = members.voter_ids().filter(|id| *id != peers.local.id);
         let others = others.filter_map(|id| Some((id, members.get_node(&id)?.clone())));
         let answers = others.map(|(id, member)| async move {
-            // The request may be older than the last start of its sender.
+            // Prefer the probe's answer, because the member may have restarted since it asked to leave.
             let stops = peers.probe_node(id, &member).await.map_or(id == leaving, |state| state.stops);
             (id, stops)
         });
@@ -198,14 +207,14 @@ impl MembershipChanges {
             if silent.is_empty() {
                 break;
             }
-            // Nothing reports the answers to this task.
+            // Polls, because no event signals an acknowledgement to this task.
             tokio::time::sleep(CHECK_INTERVAL).await;
         }
         Ok(stopping.into_iter().map(|(id, _)| id).chain(silent).collect())
     }
 
-    /// Removes all members with the name of `damaged`, so that it may give its store up. Refuses unless the others
-    /// that vote are a majority of all, those under repair included.
+    /// Removes all node ids with the name of `damaged`, so that this member may discard its store. Refuses unless the
+    /// other reachable voters are a majority of all voters and configured members, including those under repair.
     pub(crate) async fn remove_damaged(&self, damaged: &Member) -> Result<(), Status> {
         let (peers, _changing) = (&self.peers, self.changing.lock().await);
         let asked = peers.liveness.now();
@@ -216,10 +225,10 @@ impl MembershipChanges {
         let members = self.members().await?;
         let gone = predecessors(&members, 0, &damaged.name);
         if gone.is_empty() {
-            // The last leader may have ended before its removal was committed.
+            // The previous leader may have appended the removal without committing it. A blank entry commits it.
             return self.raft.write_blank().await.map(drop).map_err(refused);
         }
-        // The request may be older than the last repair of its sender.
+        // The member may have been repaired since it sent the request.
         if !peers.probe(damaged).await.is_some_and(|state| state.damaged) {
             return Err(Status::failed_precondition(format!("{} does not say that it is damaged", damaged.name)));
         }
@@ -243,7 +252,8 @@ impl MembershipChanges {
         self.remove_from(&members, gone).await
     }
 
-    /// The caller holds the lock since it read `members`.
+    /// Removes the voters and learners in `gone`. The caller must have held the `changing` lock since it read
+    /// `members`.
     async fn remove_from(&self, members: &Membership, gone: &BTreeSet<NodeId>) -> Result<(), Status> {
         let (voters, gone_voters): (BTreeSet<_>, BTreeSet<_>) = members.voter_ids().partition(|id| !gone.contains(id));
         if voters.is_empty() {

@@ -1,7 +1,7 @@
-//! Removes members that are permanently gone: no list names them any more, and they do not answer.
+//! Removes members that are permanently gone: they do not answer, and the leader's configured member list lacks them.
 //!
-//! A silent member may return, so it keeps its vote while the leader's own list names it, or its roster wants it.
-//! The task also finishes changes of members that an earlier leader began.
+//! An unreachable member may return, so it keeps its vote while that list names it, or while the `Roster` wants it. The
+//! task also completes membership changes that an earlier leader began.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,7 +19,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Removes departed members while this node leads.
 pub struct DeadMembersTask {
     node: Node,
-    /// Unlisted members that do not answer, and since when.
+    /// The unreachable members that are not in the configured list, and since when each has been unreachable.
     silent: BTreeMap<NodeId, Instant>,
 }
 
@@ -41,7 +41,7 @@ impl DeadMembersTask {
                 } else {
                     self.silent.clear();
                 }
-                // A member that is gone announces nothing.
+                // Polls, because no event signals that a member is gone.
                 self.node.tick(CHECK_INTERVAL).await;
             }
         };

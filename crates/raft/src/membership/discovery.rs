@@ -1,7 +1,7 @@
-//! Finds the other members without fresh answers of DNS.
+//! Finds the other members even while their DNS records are stale.
 //!
-//! Each request tells the sender's direct address, and each answer to a probe that of the receiver. So it is enough that
-//! one of two members reaches the other. If both have moved, they meet at
+//! Each request carries the sender's *direct* address, its `ip:port`, and each reply to a status probe carries the
+//! responder's. So it is enough that one of two members can reach the other. If both have moved, they meet at
 //! [`Discovery::any_member`](crate::Discovery::any_member).
 
 use std::collections::BTreeMap;
@@ -15,18 +15,20 @@ use crate::node::Node;
 
 /// Pause after each round of probes.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// Pause between two calls of any member, while one is missing. Each opens a connection.
+/// Interval of probes to the shared `any_member` address while a member is unreachable. Each opens a new connection.
 const SEARCH_INTERVAL: Duration = Duration::from_millis(200);
-/// After so many calls the missing member probably does not run. When it starts, it searches by itself.
+/// Number of probes at `SEARCH_INTERVAL`, after which the search slows to `CHECK_INTERVAL`. The missing member is then
+/// probably not running, and will search for the others itself when it starts.
 const QUICK_SEARCHES: u32 = 50;
 
-/// Keeps the addresses of all members up to date. Followers need those of each other when the leader is lost.
+/// Keeps the addresses of all members up to date. It also runs on followers, which need each other's addresses for an
+/// election.
 pub async fn keep_in_touch(node: &Node) -> Infallible {
     let is_one_missing = AtomicBool::new(true);
     let check = async {
         loop {
             is_one_missing.store(!find_all(node).await, Ordering::Relaxed);
-            // An address that stops working announces nothing.
+            // Polls, because no event signals that an address has stopped working.
             node.tick(CHECK_INTERVAL).await;
         }
     };
@@ -39,7 +41,7 @@ pub async fn keep_in_touch(node: &Node) -> Infallible {
             } else {
                 searches = 0;
             }
-            // Nor does a member that starts.
+            // Polls, because no event signals that a member has started.
             node.tick(if searches < QUICK_SEARCHES { SEARCH_INTERVAL } else { CHECK_INTERVAL }).await;
         }
     };
@@ -50,8 +52,10 @@ pub async fn keep_in_touch(node: &Node) -> Infallible {
     }
 }
 
-/// Whether all other members answer. Without direct addresses there is nothing to find out, and none is asked,
-/// unless members of a replaced cluster may have to hear of this one.
+/// Probes the other members, and returns whether all that were probed answered.
+///
+/// If neither side has a direct address, there is nothing to learn and the probe is skipped. The exception is a cluster
+/// that has replaced another one, whose former members learn of that from these probes.
 async fn find_all(node: &Node) -> bool {
     let local = node.local();
     let known = node.members().into_values().chain(local.addresses.others());

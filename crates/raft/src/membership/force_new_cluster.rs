@@ -1,4 +1,5 @@
-//! `--force-new-cluster` for a member with a log: asks the others first, so that it does not split a living cluster.
+//! The safety check of `--force-new-cluster` for a member with a log. It probes the other members first, so that the
+//! flag does not split a cluster that is still alive.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,14 +16,15 @@ use crate::types::{ClusterId, Membership, NodeId};
 /// Pause after each round of probes.
 const RETRY: Duration = Duration::from_millis(250);
 
-/// Whether the cluster with these members cannot continue. Silent members count as lost once they had time to answer.
+/// Whether the cluster with these members has lost its quorum. Unreachable members count as lost once they have had
+/// enough time to answer.
 pub async fn is_lost(peers: &Peers, members: &Membership) -> bool {
     let began = Instant::now();
     loop {
         let waited = began.elapsed();
         match ask(peers, members).await {
             OldCluster::Lost => return true,
-            // A leader that has just lost its majority says for so long that it leads.
+            // A leader that has just lost its quorum still claims to lead until its lease expires.
             OldCluster::Lives if waited > LEADER_LEASE => return false,
             OldCluster::Unknown if waited >= peers.local.addresses.patience() => return true,
             // No event signals that a member is found.
@@ -43,7 +45,7 @@ async fn ask(peers: &Peers, members: &Membership) -> OldCluster {
         return OldCluster::Lives;
     }
     let answer = |voter: &NodeId| match members.get_node(voter).and_then(|member| states.get(&member.name)) {
-        // One that abstains helps no majority.
+        // With a torn log this node stays out of elections, so it does not count toward a quorum.
         _ if *voter == local.id => {
             if peers.store.is_torn() {
                 Answer::Silent
@@ -53,7 +55,7 @@ async fn ask(peers: &Peers, members: &Membership) -> OldCluster {
         }
         Some(state) if ClusterId::parse(&state.cluster) != local.cluster() => Answer::Blank,
         Some(state) if state.node == *voter && !state.abstains => Answer::Belongs,
-        // A member with another id may have got its vote after the end of this log.
+        // A member with another node id may have become a voter in entries that this log lacks.
         _ => Answer::Silent,
     };
     let configs = members.get_joint_config().iter();

@@ -1,4 +1,5 @@
-//! Keeps members out of a cluster whose format they cannot read, also while this format is being raised.
+//! Refuses to add a member that cannot read the cluster's storage format, or a newer format that is about to be
+//! adopted.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,13 +10,14 @@ use tonic::Status;
 
 use crate::log::store::Store;
 
-/// For so long after all members were found to read a format, a record may be proposed that raises it.
+/// How long a format stays required after all members were found to support it. The record that raises the format must
+/// be proposed within this time.
 const RAISE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The format that all members were found to read, and when.
 type Found = Option<(u32, Instant)>;
 
-/// Clones share the lock.
+/// Checks the formats of joining members on the leader. Clones share the same state.
 #[derive(Clone)]
 pub struct FormatGuard {
     store: Store,
@@ -28,7 +30,8 @@ impl FormatGuard {
         Self { store, found: Arc::default() }
     }
 
-    /// Fails if a member that reads formats up to `newest` may not join. Hold the guard until it is added.
+    /// Fails if the member `name`, which can read formats up to `newest`, may not join. Hold the returned guard until
+    /// the member is added.
     pub async fn admit(&self, name: &str, newest: u32) -> Result<RwLockReadGuard<'_, Found>, Status> {
         let found = self.found.read().await;
         let raising = found.filter(|(_, at)| at.elapsed() < RAISE_TIMEOUT).map_or(1, |(format, _)| format);
@@ -41,7 +44,8 @@ impl FormatGuard {
         Ok(found)
     }
 
-    /// Admits no member below `format` for some time. Returns false if one is being added.
+    /// Requires `format` of all members that join within `RAISE_TIMEOUT`. Returns false, and changes nothing, if a
+    /// member is being added right now.
     pub fn expect(&self, format: u32) -> bool {
         self.found.try_write().map(|mut found| *found = Some((format, Instant::now()))).is_ok()
     }

@@ -13,7 +13,8 @@ use crate::node::options::{Options, Shrinking};
 use crate::transport::codec;
 use crate::types::{ClusterId, Contact, Member, NodeId, StorageError};
 
-/// Does not change while the process runs, except that a node without a log gets the cluster that it joins.
+/// This node's identity and membership settings. The identity is fixed while the process runs, except that a node
+/// without a log adopts the id of the cluster that it joins.
 #[derive(Debug)]
 pub struct LocalNode {
     pub id: NodeId,
@@ -24,11 +25,12 @@ pub struct LocalNode {
     /// See [`Discovery`](crate::Discovery).
     pub any_member: Option<String>,
     pub shrinking: Shrinking,
-    /// The newest format that this node reads.
+    /// The newest storage format that this node can read.
     pub newest_format: u32,
     /// The node had a log of its cluster when it started.
     had_log: bool,
-    /// `--force-new-cluster` made the node continue alone, so the rest of its old cluster cannot claim it.
+    /// Whether the node was started with `--force-new-cluster`. If so, it ignores appends from the rest of its old
+    /// cluster.
     is_forced: bool,
     cluster: Mutex<Option<ClusterId>>,
     /// Locked for reading while messages of the cluster are handled.
@@ -63,7 +65,8 @@ impl LocalNode {
         self.had_log
     }
 
-    /// Whether another cluster can claim this node as its member.
+    /// Whether appends from another cluster's leader count as evidence that this node belongs there. They do not after
+    /// `--force-new-cluster`.
     pub fn may_be_claimed(&self) -> bool {
         !self.is_forced
     }
@@ -73,7 +76,7 @@ impl LocalNode {
         self.in_cluster.read().await
     }
 
-    /// The node belongs to `cluster` from now on, also after a restart. Returns false if it has a log of another one.
+    /// Makes this node part of `cluster`, and persists that. Returns false if the node has the log of another cluster.
     pub async fn join(&self, cluster: ClusterId, store: &Store) -> Result<bool, StorageError> {
         if self.cluster() == Some(cluster) {
             return Ok(true);
@@ -87,7 +90,8 @@ impl LocalNode {
         Ok(true)
     }
 
-    /// Those of `members` that are not wanted any more.
+    /// Returns the ids of the `members` that should no longer be in the cluster, according to the roster if there is
+    /// one, and otherwise to the configured member list.
     pub async fn unwanted(&self, members: &BTreeMap<NodeId, Member>) -> BTreeSet<NodeId> {
         let names = members.values().map(|member| member.name.clone());
         let names = match &self.shrinking {

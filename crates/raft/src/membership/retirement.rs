@@ -1,5 +1,7 @@
-//! Lets a member give a damaged store up: only after a leader has committed its removal, so that no majority ever
-//! counted on what it forgets.
+//! Retires a member whose store is damaged, by asking the leader to remove it from the cluster.
+//!
+//! The member may discard its store only after that removal is committed. Otherwise a quorum could depend on entries or
+//! votes that the member has forgotten.
 
 use std::time::Duration;
 
@@ -10,7 +12,7 @@ use tonic::Code;
 use crate::node::Node;
 use crate::types::Contact;
 
-/// The removal needs two commits.
+/// Timeout of the request to the leader. The removal needs two commits.
 const RETIRE_TIMEOUT: Duration = Duration::from_secs(10);
 const OF_AN_EARLIER_RELEASE: &str = "it runs an earlier release. Upgrade it, or replace the volume of this replica";
 
@@ -25,13 +27,14 @@ pub enum NotRetired {
     Refused {
         /// Name of the leader.
         leader: String,
-        /// Its answer.
+        /// Why the leader refused, or why the request failed.
         reason: String,
     },
 }
 
 impl Node {
-    /// Returns once the store may be given up. From the first request on, this process asks for no vote any more.
+    /// Asks the leader to remove this member. After `Ok`, the store may be discarded. Once the request has been sent,
+    /// this process never asks to join again, even if the request fails.
     pub async fn retire(&self) -> Result<(), NotRetired> {
         let leader = self.find_leader().await.ok_or(NotRetired::NoLeader)?;
         self.liveness().retire();
@@ -48,7 +51,7 @@ impl Node {
         self.find_leader().await.is_some()
     }
 
-    /// Whether the list of members names only this one, and so does its log.
+    /// Whether this node knows no other member, neither from its configured list nor from its log.
     pub fn is_alone(&self) -> bool {
         self.local().addresses.others().is_empty() && self.members().len() <= 1
     }

@@ -1,4 +1,4 @@
-//! Asks all members about their stores.
+//! Collects a report from every member on its role, its health and the data in its store, as a basis for repairs.
 
 use futures::future::join_all;
 use proto::raft::v1::{self as wire, ProbeReply};
@@ -14,12 +14,13 @@ impl Node {
         self.store().health()
     }
 
-    /// When this member last gave up a torn write that may have been acknowledged, in seconds since 1970; 0 if never.
+    /// Returns when this member last dropped an incomplete write that it may have acknowledged and that the other
+    /// members may lack too. The value is a Unix time in seconds, or 0 if that never happened.
     pub fn possible_loss(&self) -> u64 {
         self.store().possible_loss()
     }
 
-    /// The reports of all members, this one first.
+    /// Probes all known members, and returns their reports with this member's first.
     pub async fn survey(&self) -> Vec<Report> {
         let ask = |member: Member| async move { (member.name.clone(), self.peers().probe(&member).await) };
         let mut states = join_all(self.local().addresses.others().into_iter().map(ask)).await;
@@ -27,7 +28,7 @@ impl Node {
         let answers = || states.iter().filter_map(|(_, state)| state.as_ref());
         let has_replaced =
             |state, cluster| cluster_of(state) != Some(cluster) && Lineage::parse(&state.replaced).has(cluster);
-        // A leader without a majority still has followers.
+        // Followers may still name a leader that has lost its quorum, so check what that leader itself says.
         let has_failed = |leader: &wire::Member| answers().any(|other| other.name == leader.name && !other.leads);
         let report = |(name, state): &(String, Option<ProbeReply>)| {
             let Some(state) = state else { return Report { name: name.clone(), ..Report::default() } };
@@ -55,7 +56,8 @@ fn cluster_of(state: &ProbeReply) -> Option<ClusterId> {
 fn role(state: &ProbeReply, has_leader: bool) -> Role {
     match state {
         ProbeReply { leads: true, .. } => Role::Leads,
-        // An earlier release never reads its closed store, so nobody must wait for that.
+        // Earlier releases, which report no health, never inspect a store that they cannot use. They do not count as
+        // `Closed`, so that no one waits for that inspection.
         ProbeReply { had_log: true, stops: true, .. } if !state.health.is_empty() => Role::Closed,
         _ if has_leader && state.voters.contains_key(&state.node) => Role::Follows,
         _ => Role::Waits,

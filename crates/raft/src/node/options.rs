@@ -15,7 +15,8 @@ use crate::types::Member;
 pub struct Options {
     /// Name and address of this node.
     pub me: Member,
-    /// Addresses of members, including this one. Does not determine majorities.
+    /// The configured member list: addresses by name, including this member's. It is used to find peers. Quorums are
+    /// counted from the membership in the Raft log instead.
     pub members: Members,
     /// How members are found whose names DNS resolves to outdated addresses.
     pub discovery: Discovery,
@@ -23,37 +24,41 @@ pub struct Options {
     pub shrinking: Shrinking,
     /// How long a node without a log waits before it bootstraps a cluster, because a leader may contact it.
     pub bootstrap_delay: Duration,
-    /// Continue alone as a new cluster from this node's log, because its cluster permanently lost its majority. Without
-    /// a log: found a cluster even if other members are silent. Has no effect if the cluster is found alive, and only
-    /// at the first of several starts with it.
+    /// Disaster recovery after a permanent loss of quorum: start a new single-member cluster from this node's log. A
+    /// node without a log bootstraps a cluster even if other members do not answer.
+    ///
+    /// Ignored if the old cluster turns out to be alive, or if the previous start also had this option.
     pub force_new_cluster: bool,
-    /// Entries after which a snapshot is made; 2,000 by default.
+    /// Number of log entries between two snapshots; 2,000 by default.
     pub snapshot_after: Option<u64>,
 }
 
-/// Ways to other members beside the names in their addresses.
+/// Ways to reach other members that do not depend on current DNS records for their names.
 #[derive(Clone, Debug, Default)]
 pub struct Discovery {
     /// IP address of this node, which it tells the others.
     pub own_ip: Option<IpAddr>,
-    /// `host:port` that leads to any one of the members, and does not change when they move.
+    /// A stable `host:port` that routes to an arbitrary member, such as a Kubernetes Service.
     pub any_member: Option<String>,
 }
 
-/// When the leader removes voters. A member that lost its log replaces its former self in any case.
+/// The policy by which the leader removes voters. Under every policy, a member that lost its log replaces its old node
+/// id when it rejoins.
 #[derive(Clone, Debug)]
 pub enum Shrinking {
-    /// Also when members stop, if the cluster then survives one more loss. For state that can be rebuilt, because it
-    /// may then be on a single disk.
+    /// Like `WhenUnlisted`, but stopping members are also removed if the smaller cluster then tolerates one more
+    /// failure. This can leave the state on a single disk, so use it only for state that can be rebuilt.
     WhenMembersStop,
-    /// Only members that the leader's list lacks, when they stop or are silent.
+    /// Remove a member only if it is missing from the leader's configured member list, and stops or is unreachable.
     WhenUnlisted,
-    /// Only members that the roster does not want, when they stop, or are unlisted and silent.
+    /// Remove a member only if the [`Roster`] no longer wants it. The member must also be stopping, or be unreachable
+    /// and missing from the leader's configured member list.
     WhenUnwanted(Arc<dyn Roster>),
 }
 
-/// Knows which members are wanted, also while their lists are outdated.
+/// An external source of the desired membership, such as a `StatefulSet`. It is current even while the configured
+/// member lists of running replicas are outdated.
 pub trait Roster: Debug + Send + Sync {
-    /// Those of `names` that are not wanted any more; none if that is not known.
+    /// Returns the subset of `names` that should no longer be members, or an empty list if that cannot be determined.
     fn unwanted(&self, names: Vec<String>) -> BoxFuture<'_, Vec<String>>;
 }

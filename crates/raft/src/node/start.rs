@@ -27,9 +27,10 @@ use crate::transport::service::PeerService;
 use crate::types::{NodeId, Types};
 use crate::{HEARTBEAT, MIN_ELECTION_TIMEOUT, VOTER_LEASE};
 
-/// Entries after which a snapshot is made.
+/// Default number of log entries between two snapshots.
 const SNAPSHOT_AFTER: u64 = 2000;
-/// Entries before a snapshot that are kept for members that are a little behind.
+/// Number of entries that stay in the log although a snapshot covers them, so that a follower that lags slightly can
+/// catch up without the snapshot.
 const KEEP_LOGS: u64 = 500;
 
 impl Node {
@@ -46,7 +47,7 @@ impl Node {
         Ok((node, machine, tasks))
     }
 
-    /// Like [`Node::start`], for a state that keeps itself on `volume`.
+    /// Like [`Node::start`], for a state machine that persists itself on `volume`. `limits` bounds the size of the log.
     pub async fn start_durable<D: Durable>(
         options: Options,
         store: Store,
@@ -70,7 +71,8 @@ impl Node {
     }
 }
 
-/// Fails unless the store may take part in Raft.
+/// Checks that the store has a supported format, consistent files, and no fault that bars it from Raft. Returns its
+/// node id and cluster id.
 fn examine(store: &Store, newest_format: u32) -> Result<Identity, StartError> {
     store.admit(newest_format)?;
     store.compare_files()?;
@@ -78,7 +80,7 @@ fn examine(store: &Store, newest_format: u32) -> Result<Identity, StartError> {
     Ok(store.identify()?)
 }
 
-/// A member whose state is open.
+/// The inputs of the startup steps that in-memory and durable state machines share, once the state is loaded.
 struct Start {
     options: Options,
     store: Store,
@@ -100,7 +102,7 @@ impl Start {
         config.enable_elect = !store.is_torn();
         if let Some((_, limits)) = durable {
             store.track(limits)?;
-            // Only `Compaction` purges.
+            // Turn off openraft's own purging, because `Compaction` decides what to purge.
             config.max_in_snapshot_log_to_keep = u64::MAX;
         }
         let raft = start_raft(identity.node, Arc::new(config), peers.clone(), store.clone(), machine).await?;
@@ -119,7 +121,8 @@ impl Start {
         Peers::new(local, Liveness::start(), self.transport.clone(), self.store.clone())
     }
 
-    /// Returns the identity of the log afterwards.
+    /// Handles `--force-new-cluster`: turns the log into that of a new single-member cluster, unless the old cluster is
+    /// alive or the previous start had the flag too. Returns the resulting node id and cluster id.
     async fn force_new_cluster(&self, identity: Identity) -> Result<Identity, StartError> {
         let peers = self.peers(identity);
         if self.store.was_forced()? {
@@ -141,13 +144,14 @@ impl Start {
     }
 }
 
-/// A member never starts as the leader. The only voter need not wait for openraft's timer.
+/// Starts an election immediately if this node is the only voter. A node never starts as the leader, so it would
+/// otherwise wait for openraft's election timeout.
 async fn elect_if_alone(raft: &Raft, node: NodeId) -> Result<(), Fatal<Types>> {
     let is_alone = raft.with_raft_state(move |state| state.membership_state.effective().voter_ids().eq([node]));
     if is_alone.await? { raft.trigger().elect(false).await } else { Ok(()) }
 }
 
-/// Boxed, so that openraft is compiled with this crate.
+/// Starts openraft. The future is boxed so that openraft's generic code is compiled once, in this crate.
 fn start_raft(
     node: NodeId,
     config: Arc<Config>,
@@ -169,8 +173,8 @@ fn config(snapshot_after: u64) -> Result<Config, ConfigError> {
         max_payload_entries: 64,
         snapshot_policy: SnapshotPolicy::LogsSinceLast(snapshot_after),
         max_in_snapshot_log_to_keep: KEEP_LOGS.min(snapshot_after / 4),
-        // A leader that starts again may lack entries that it has sent. In the same term it would write others with
-        // their ids.
+        // A restarted leader may have lost entries that it had already sent. If it resumed the same term, it would
+        // write different entries under the same log ids.
         enable_leader_restore: Some(false),
         broadcast_submitted_on_append: Some(true),
         ..Config::default()

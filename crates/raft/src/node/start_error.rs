@@ -35,12 +35,12 @@ pub enum StartError {
 }
 
 impl StartError {
-    /// Notes this error, if it means a fault.
+    /// Records this error in `faults` if it indicates a problem with the store, such as damage or a full disk.
     pub fn note_in(&self, faults: &Faults) {
         match self {
             Self::Storage(error) => faults.note(error),
             Self::Open(error) => error.note_in(faults),
-            // No file has failed, so openraft has found that they do not fit together.
+            // No file has reported an error, so openraft must have found the log and the state to be inconsistent.
             Self::Refused(RaftError::Fatal(Fatal::StorageError(error))) if faults.worst().is_none() => {
                 faults.damaged(format!("the log and the state do not fit together: {error}"));
             }

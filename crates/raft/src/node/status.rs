@@ -1,4 +1,4 @@
-//! What a node tells about itself: whether it leads, and its state for operators.
+//! The state that a node reports about itself: whether it leads, and a summary for operators.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use crate::election::liveness::Liveness;
 use crate::membership::local_node::LocalNode;
 use crate::types::{Member, Metrics};
 
-/// If the core is silent for longer, its state is outdated.
+/// If openraft's core task shows no activity for this long, the metrics that it last published count as stale.
 pub(crate) const STATE_EXPIRES: Duration = Duration::from_secs(1);
 
 /// Whether this node leads.
@@ -40,15 +40,16 @@ pub struct Status {
     pub voters: usize,
     /// Whether this node has a vote. It has none while it catches up.
     pub votes: bool,
-    /// Names of listed members that have no vote or do not answer; empty on followers.
+    /// Names of the configured members that are not voters or do not answer the leader. Empty on followers.
     pub missing: Vec<String>,
-    /// Whether the node is proven to lead, or follows a leader.
+    /// Whether the node holds a valid leader lease, or has recently heard from the leader that it follows.
     pub quorum: bool,
-    /// Entries that the slowest member lacks; 0 on followers.
+    /// Number of entries by which the slowest member is behind this leader. 0 on followers.
     pub lag: u64,
-    /// Entries in the log, without those that a snapshot replaced.
+    /// Number of entries in the log, not counting those that were purged after a snapshot.
     pub log: u64,
-    /// Whether this node stays out of elections, because it dropped the end of its log.
+    /// Whether this node stays out of elections, because it dropped an incomplete write from the end of its log and may
+    /// lack entries that it had acknowledged.
     #[serde(skip)]
     pub abstains: bool,
 }

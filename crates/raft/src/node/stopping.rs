@@ -1,4 +1,5 @@
-//! Stops a member in order, after it has handed leadership over: it gives its vote up, and ends Raft.
+//! Graceful shutdown of a member after it has transferred leadership: it tells the leader that it is leaving, and then
+//! stops Raft.
 
 use std::time::Duration;
 
@@ -14,15 +15,15 @@ use crate::types::Metrics;
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(8);
 /// Pause after a failed request to leave.
 const RETRY: Duration = Duration::from_millis(250);
-/// Attempts to leave in a row at which no other member continues, after which none is expected to. One is not enough,
-/// because a busy member may answer late.
+/// A member gives up leaving after this many consecutive attempts find no other voter that keeps running. One attempt
+/// is not enough, because a busy member may answer late.
 const ALONE_ATTEMPTS: u32 = 3;
-/// Raft does not stop while its core waits for a disk.
+/// Timeout for stopping Raft, and for closing the store. Either would wait forever for a disk that hangs.
 const STOP_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Node {
-    /// Returns once `remaining` members are a majority. Before that, they could not continue if the others stopped for
-    /// good.
+    /// Waits until the number of voters has shrunk so far that `remaining` members form a quorum. Until then, those
+    /// members could not continue if the others stopped permanently.
     pub async fn until_majority(&self, remaining: usize) {
         let mut metrics = self.raft().metrics();
         let suffice = |m: &Metrics| remaining >= majority(m.membership_config.voter_ids().count());
@@ -30,8 +31,8 @@ impl Node {
         drop(metrics.wait_until(suffice).await);
     }
 
-    /// Announces that this node stops. The leader removes it as [`Shrinking`](crate::Shrinking) says. If all members
-    /// stop, none waits for another.
+    /// Tells the leader that this node is stopping. The [`Shrinking`](crate::Shrinking) policy decides whether the
+    /// leader removes it. Gives up after a timeout, or early if all other voters are stopping too.
     pub async fn leave(&self) {
         let leaving = async {
             let mut alone = 0;
@@ -47,7 +48,7 @@ impl Node {
                 }
                 if self.another_continues().await {
                     alone = 0;
-                    // This node leads if it won an election that began before it stopped.
+                    // This node may have become the leader, through an election that began before it started to stop.
                     self.transfer_leadership().await;
                 } else {
                     alone += 1;

@@ -1,12 +1,12 @@
-//! The tasks of a member. A service starts them all at once, and need not know them.
+//! The background tasks of a member. A service starts them with one call, and need not know them individually.
 //!
-//! | task | owns | ends when |
+//! | task | purpose | ends on |
 //! |---|---|---|
-//! | `raft-leadership` | whether this node leads; checkpoints of a durable state | stop, Raft fails or is silent for 30 s |
-//! | `raft-pre-vote` | no election while a majority has a leader, or with a torn log | stop, the log cannot be read |
-//! | `raft-departed` | removal of members that are permanently gone | stop |
-//! | `raft-campaign` | early elections, if the service asks for them | stop, Raft fails |
-//! | `raft-membership` | bootstrapping and joining a cluster, addresses of members | stop, the cluster is lost |
+//! | `raft-leadership` | tracks whether this node leads; starts checkpoints | shutdown, Raft error, a stall of 30 s |
+//! | `raft-pre-vote` | blocks elections if a quorum has a leader or the log lost its end | shutdown, unreadable log |
+//! | `raft-departed` | removes members that are permanently gone | shutdown |
+//! | `raft-campaign` | starts elections early, if the service opts in | shutdown, Raft error |
+//! | `raft-membership` | bootstraps or joins a cluster; tracks addresses | shutdown, permanent loss of quorum |
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
@@ -44,12 +44,12 @@ impl Tasks {
     /// Starts all tasks. Their names begin with that of the `service`, as in `scheduler.raft-leadership`.
     pub fn spawn(self, set: &mut TaskSet, service: &str) {
         for (name, task) in self.into_futures(&set.stop_token()) {
-            // The name is needed for as long as the process runs.
+            // The name is leaked, because it is needed for as long as the process runs.
             set.spawn(format!("{service}.{name}").leak(), |_| task);
         }
     }
 
-    /// The same tasks, for a test or simulation that runs them itself.
+    /// Returns the tasks without spawning them, for a test or simulation that runs them itself.
     pub fn into_futures(self, stop: &CancellationToken) -> Vec<NamedTask> {
         let Self { node, leadership, membership, has_campaigns } = self;
         let mut tasks = vec![
@@ -65,7 +65,7 @@ impl Tasks {
     }
 }
 
-/// Other members accept no request before this one has a certificate.
+/// Runs the membership task once this member has its certificate. Other members would reject its requests before that.
 async fn join_when_ready(node: Node, membership: MembershipTask, stop: CancellationToken) -> Result<(), BoxError> {
     tokio::select! {
         biased;

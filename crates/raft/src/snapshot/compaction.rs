@@ -1,4 +1,5 @@
-//! Keeps memory and log of a member with a durable state small: begins checkpoints and snapshots, and purges entries.
+//! Bounds the memory and the log of a member whose state machine is on disk. It triggers checkpoints and snapshots when
+//! too much is unsaved or the log has grown, and purges the entries that they cover.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -13,8 +14,8 @@ use crate::transport::service::PeerService;
 use crate::types::Metrics;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
-/// After so long without a sign, the leader keeps no entries for a member, and a member drops an incomplete snapshot.
-/// A member is silent while it installs a snapshot.
+/// How long a peer may be unresponsive before the leader stops keeping log entries for it, or a follower discards a
+/// partly received snapshot. It allows for a follower not answering while it installs a snapshot.
 const GRACE_PERIOD: Duration = Duration::from_secs(30);
 
 pub struct Compaction {
@@ -25,7 +26,7 @@ pub struct Compaction {
 }
 
 impl Compaction {
-    /// Fails if a checkpoint cannot be written.
+    /// Runs the compaction loop forever. Fails if a checkpoint cannot be written.
     pub async fn run(&self) -> Result<Infallible, BoxError> {
         loop {
             self.service.drop_snapshots_older_than(GRACE_PERIOD).await;
@@ -45,7 +46,7 @@ impl Compaction {
             if let Some(last) = last.filter(|last| Some(*last) > metrics.purged.map(|id| id.index)) {
                 drop(self.node.raft().trigger().purge_log(last).await);
             }
-            // Nothing announces that a member has caught up, or is lost.
+            // Also polls, because no event signals that a follower has caught up or is lost.
             tokio::select! {
                 biased;
                 () = self.state.grown() => {}
@@ -54,7 +55,7 @@ impl Compaction {
         }
     }
 
-    /// The first entry that a member lacks which follows this node.
+    /// Returns the lowest log index that is still needed by a follower that has answered within `GRACE_PERIOD`.
     fn first_needed(&self, metrics: &Metrics) -> Option<u64> {
         let liveness = self.node.liveness();
         let followers = liveness.followers(liveness.now().saturating_sub(GRACE_PERIOD));

@@ -8,20 +8,20 @@ use runtime::BoxError;
 use crate::state_machine::durable::Parts;
 use crate::types::{StorageError, Types};
 
-/// Which entries a snapshot includes.
+/// A snapshot's metadata: the last log id that it covers, and the membership at that point.
 pub type Meta = openraft::type_config::alias::SnapshotMetaOf<Types>;
 /// A snapshot, as openraft takes it.
 pub type Snapshot = openraft::type_config::alias::SnapshotOf<Types, SnapshotData>;
 
 /// The content of a snapshot.
 pub enum SnapshotData {
-    /// The whole state, in format 1.
+    /// The whole state in one buffer, as storage format 1 keeps it.
     Whole(Bytes),
-    /// A checkpoint of this member.
+    /// A checkpoint of this member's on-disk state, ready to be sent to a follower.
     Outgoing {
         /// Format of the state.
         format: u32,
-        /// Its content, which is not read yet.
+        /// The checkpoint's content, which is read lazily.
         parts: Parts,
     },
     /// A checkpoint of the leader, of which all parts have arrived.
@@ -34,10 +34,10 @@ impl fmt::Debug for SnapshotData {
     }
 }
 
-/// A checkpoint that arrives, for a state of any type. All calls may block.
+/// A checkpoint that is being received from the leader, with the type of the state erased. All methods may block.
 pub trait Arriving: Send {
     /// Adds the next part.
     fn add(&mut self, part: Bytes) -> Result<(), BoxError>;
-    /// Replaces the state, and the log up to the last entry of `meta`.
+    /// Installs the checkpoint as the new state, and purges the log up to the last entry that `meta` covers.
     fn install(self: Box<Self>, meta: &Meta) -> Result<(), StorageError>;
 }

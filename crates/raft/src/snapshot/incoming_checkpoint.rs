@@ -1,4 +1,5 @@
-//! Passes the parts of a leader's checkpoint to the durable state.
+//! Receives a checkpoint from the leader, which is the snapshot of an on-disk state, and writes it to the volume part
+//! by part.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -36,11 +37,13 @@ impl IncomingCheckpoint {
         Self { state, store, partial: Arc::default() }
     }
 
+    /// Adds a part of the snapshot `id` from the leader with `vote`. Offset 0 starts a new transfer. If the part does
+    /// not continue the current transfer, the result asks for offset 0.
     pub async fn add(&self, vote: Vote, id: String, part: wire::SnapshotPart) -> Result<Progress, Status> {
         let (mut partial, state, now) = (self.partial.clone().lock_owned().await, self.state.clone(), Instant::now());
         let add = move || -> Result<Progress, BoxError> {
             if part.offset == 0 {
-                // Frees the volume first.
+                // Drop the previous partial checkpoint first, to free its disk space.
                 *partial = None;
                 *partial = Some(Partial { vote, id: id.clone(), bytes: 0, last_part: now, arriving: state.receive()? });
             }
@@ -64,7 +67,7 @@ impl IncomingCheckpoint {
         })
     }
 
-    /// Removes a checkpoint that has not grown for so long.
+    /// Discards a partly received checkpoint if its last part arrived more than `age` ago.
     pub async fn drop_older_than(&self, age: Duration) {
         let Ok(mut partial) = self.partial.clone().try_lock_owned() else { return };
         if partial.as_ref().is_some_and(|partial| partial.last_part.elapsed() > age) {

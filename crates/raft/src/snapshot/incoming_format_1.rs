@@ -1,4 +1,5 @@
-//! Puts the parts of a received snapshot in format 1 together.
+//! Reassembles a snapshot from the parts that the leader sends. This is for storage format 1, in which a snapshot is
+//! the whole state in one buffer in memory.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,7 +26,7 @@ struct Partial {
     last_part: Instant,
 }
 
-/// State of the snapshot after a part of it.
+/// The progress of a snapshot transfer after a part was received.
 pub struct Progress {
     /// Offset of the next part; 0 to start again.
     pub next: u64,
@@ -53,7 +54,7 @@ impl IncomingSnapshot {
         Ok(Progress { next, whole })
     }
 
-    /// Removes a snapshot that has not grown for so long.
+    /// Discards a partly received snapshot if its last part arrived more than `age` ago.
     pub fn drop_older_than(&self, age: Duration) {
         self.0.lock().take_if(|partial| partial.last_part.elapsed() > age);
     }

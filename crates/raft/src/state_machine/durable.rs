@@ -1,21 +1,24 @@
-//! A state that keeps itself on disk, because it may be larger than memory.
+//! The interface of a state machine that persists itself on disk, because it may be larger than memory.
 //!
-//! A cluster begins in format 1, in which the [`Store`](crate::Store) has a snapshot of the whole state, as for an
-//! [`Application`](crate::Application). A record raises the format. From format 2 on, the state's own checkpoints are
-//! the snapshots.
+//! A cluster begins in storage format 1, in which the [`Store`](crate::Store) has a snapshot of the whole state, as for
+//! an [`Application`](crate::Application). The service upgrades the format by proposing a record. From format 2 on, the
+//! state's own *checkpoints*, which write the applied changes to its volume, serve as Raft's snapshots.
 
 use bytes::Bytes;
 use runtime::BoxError;
 
-/// Work that may wait for a disk. It runs on a blocking thread, while records are applied.
+/// Work that may block on the disk. It runs on a blocking thread without the state's lock, so records can be applied
+/// meanwhile.
 pub type Task<T> = Box<dyn FnOnce() -> Result<T, BoxError> + Send>;
 
-/// A checkpoint on its way to another member. Each part has about a megabyte, and none is empty. Reading may block.
+/// The content of a checkpoint as a sequence of parts, for sending to another member. Each part has about a megabyte,
+/// and none is empty. Iterating may block.
 pub type Parts = Box<dyn Iterator<Item = Result<Bytes, BoxError>> + Send>;
 
 /// The state of a service. It is equal on all members, because they apply the same records in the same order.
 ///
-/// `meta` says which entries a checkpoint includes. The state stores it with the checkpoint, and does not read it.
+/// The `meta` bytes in these methods say which log entries a checkpoint covers. The state stores them with the
+/// checkpoint, and treats them as opaque.
 pub trait Durable: Send + Sized + 'static {
     /// Where a member keeps its state.
     type Volume: Clone + Send + Sync + 'static;
@@ -26,35 +29,39 @@ pub trait Durable: Send + Sized + 'static {
 
     /// Opens the last checkpoint. Fails if there is none.
     fn open(volume: &Self::Volume) -> Result<Self, BoxError>;
-    /// Begins in format 1, empty or with what [`Durable::save`] encoded. Earlier checkpoints do not count.
+    /// Creates a state in format 1, either empty or from the output of [`Durable::save`]. Any checkpoints on the volume
+    /// are ignored.
     fn restore(volume: &Self::Volume, saved: Option<&[u8]>) -> Result<Self, BoxError>;
     /// Begins to receive a checkpoint of another member.
     fn receive(volume: &Self::Volume) -> Result<Box<dyn Incoming<Self>>, BoxError>;
 
     /// The format that the applied records have set.
     fn format(&self) -> u32;
-    /// Reads ahead what these records need, if they might otherwise wait for the disk.
+    /// Returns a task that preloads the data that these records need, or `None` if applying them will not wait for the
+    /// disk.
     fn prefetch(&self, records: &[Bytes]) -> Option<Task<()>>;
     /// Applies a record. An error stops the node, because its state would differ from the others.
     fn apply(&mut self, record: &[u8]) -> Result<(), BoxError>;
-    /// Bytes of memory that the end of a checkpoint would free, including those of a running one.
+    /// Returns the bytes of memory held by changes that no finished checkpoint has yet, including those that a running
+    /// checkpoint is writing.
     fn unsaved(&self) -> usize;
 
     /// Encodes the state as it is now, in format 1.
     fn save(&self) -> Task<Vec<u8>>;
-    /// Writes the state as it is now. After a crash the volume has this checkpoint or the one before. Only one may be
-    /// under way.
+    /// Returns a task that writes the current state as a checkpoint. After a crash, the volume must have either this
+    /// checkpoint or the previous one. Only one checkpoint may be in progress at a time.
     fn begin_checkpoint(&mut self, meta: Bytes) -> Task<Self::Checkpoint>;
-    /// Takes the result of [`Durable::begin_checkpoint`].
+    /// Completes a checkpoint with the result of the task from [`Durable::begin_checkpoint`].
     fn end_checkpoint(&mut self, written: Self::Checkpoint);
-    /// `meta` and content of the last checkpoint, without waiting for the disk. Later ones do not change the parts.
+    /// Returns the `meta` and the content of the last checkpoint, without blocking. Later checkpoints must not change
+    /// the returned parts.
     fn last_checkpoint(&self) -> Option<(Bytes, Parts)>;
 }
 
-/// A checkpoint that arrives. Dropping it removes what has arrived. Both calls may block.
+/// A checkpoint that is being received from the leader. Dropping it deletes the received parts. Both methods may block.
 pub trait Incoming<S>: Send {
     /// Adds the next of the [`Parts`].
     fn add(&mut self, part: Bytes) -> Result<(), BoxError>;
-    /// Makes it the last checkpoint of the volume, also after a crash.
+    /// Durably makes the received checkpoint the volume's current one, and returns the state that it holds.
     fn finish(self: Box<Self>, meta: Bytes) -> Result<S, BoxError>;
 }

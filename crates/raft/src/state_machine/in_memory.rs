@@ -1,4 +1,5 @@
-//! Replicates an [`Application`]. Snapshots are encoded from a copy, without the lock.
+//! The state machine for an [`Application`], whose whole state is in memory. Snapshots are encoded from a clone of the
+//! state, so that the lock is not held meanwhile.
 
 use std::time::Instant;
 
@@ -41,7 +42,7 @@ impl<A: Application> Machine<A> {
         Ok(Self::new(state.unwrap_or_default(), store))
     }
 
-    /// The same machine for openraft.
+    /// Returns a type-erased handle to this machine, for openraft.
     pub fn for_raft(&self) -> StateMachine {
         StateMachine::new(self.clone())
     }
@@ -83,7 +84,7 @@ impl<A: Application> Replicated for Machine<A> {
             let received = wire::Snapshot { meta: Some(codec::meta(&meta)), state };
             let snapshot = received.clone();
             let restored = self.compute(move || restore(snapshot)).await?;
-            // The entries that it replaces must not be written after it.
+            // Finish pending appends first, so that entries that the snapshot replaces are not written after it.
             self.store.flush().await?;
             self.store.save_snapshot(received, true).await?;
             self.replace(restored);

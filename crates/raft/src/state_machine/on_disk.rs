@@ -20,30 +20,32 @@ use crate::state_machine::durable::{Durable, Incoming};
 use crate::transport::codec;
 use crate::types::{ClusterId, Entry, Member, NodeId, StorageError, Work};
 
-/// Unsaved bytes above which a checkpoint begins, and above which the next entries wait for it.
+/// A checkpoint begins when the changes held in memory exceed this many bytes.
 const UNSAVED_DUE: usize = 8 << 20;
+/// Applying entries waits for a checkpoint when the changes held in memory exceed this many bytes.
 const UNSAVED_LIMIT: usize = 32 << 20;
-/// Bytes of log after which a snapshot is made. In format 1 they are also at least as many as the last snapshot has.
+/// A snapshot is taken when this many bytes of log have been applied since the last one.
 const LOG_DUE: u64 = 32 << 20;
+/// The same threshold in format 1. If the last snapshot is larger than this, its size is the threshold.
 const LOG_DUE_IN_FORMAT_1: u64 = 64 << 20;
 
-/// What the rest of the crate needs of a durable state.
+/// The checkpoint operations of a durable state, with the type of the state erased.
 pub trait Checkpoints: Send + Sync {
-    /// Returns when much has become unsaved. Only one caller may wait.
+    /// Waits until applied entries have made a checkpoint due. Only one caller may wait.
     fn grown(&self) -> BoxFuture<'_, ()>;
-    /// Whether so much is unsaved that a checkpoint should begin.
+    /// Whether the unsaved changes exceed `UNSAVED_DUE`, and no checkpoint is in progress.
     fn is_due(&self) -> bool;
-    /// Bytes of log after which a snapshot should be made, if it may have `most`.
+    /// Returns after how many bytes of log a snapshot should be taken. From format 2 on, `most` caps the result.
     fn log_limit(&self, most: u64) -> u64;
-    /// Writes a checkpoint, if one is still due after the one that is under way.
+    /// Waits for any checkpoint in progress, and writes another one if the unsaved changes still exceed `UNSAVED_DUE`.
     fn free_memory(&self) -> BoxFuture<'_, Result<(), StorageError>>;
-    /// Writes a checkpoint, or the snapshot of format 1, after the one that is under way.
+    /// Waits for any checkpoint in progress, and then writes a checkpoint, or a snapshot in format 1.
     fn write(&self) -> BoxFuture<'_, Result<(), StorageError>>;
     /// Begins to receive a checkpoint. May block.
     fn receive(&self) -> Result<Box<dyn Arriving>, BoxError>;
 }
 
-/// Clones share the state.
+/// The state machine for a [`Durable`] state. Clones share the state.
 pub struct OnDisk<D: Durable> {
     pub machine: Machine<D>,
     volume: D::Volume,
@@ -67,7 +69,8 @@ impl<D: Durable> Clone for OnDisk<D> {
 }
 
 impl<D: Durable> Machine<D> {
-    /// Reads the state of a member that does not run, with all entries of its log. Makes no checkpoint. Blocks.
+    /// Loads the state of a member that is not running, and applies all entries of its log. Writes no checkpoint.
+    /// Blocks.
     #[allow(clippy::needless_pass_by_value, reason = "the store is closed at the end")]
     pub fn read_stopped(store: Store, volume: D::Volume) -> Result<D, StartError> {
         store.admit(D::NEWEST_FORMAT)?;
@@ -84,7 +87,7 @@ impl<D: Durable> Machine<D> {
         Ok(state.application)
     }
 
-    /// Makes an empty store that of a new cluster with this state, whose only member is `me`. Blocks.
+    /// Initializes an empty store, offline, as a new cluster that has `state` and whose only member is `me`. Blocks.
     pub fn bootstrap_stopped(store: Store, volume: D::Volume, state: D, me: &Member) -> Result<(), StorageError> {
         let node = store.identify()?.node;
         let meta = Meta { last_log_id: Some(codec::id_of(0, 0, 0)), ..Meta::default() };
@@ -137,7 +140,8 @@ impl<D: Durable> OnDisk<D> {
         Self { machine, volume, writing: Arc::default(), grown: Arc::default(), snapshot_bytes }
     }
 
-    /// Runs `write` on a blocking thread, after the one before. It runs to its end even if the caller is dropped.
+    /// Runs `write` on a blocking thread, serialized with all other writes of checkpoints and snapshots. Once started,
+    /// it runs to completion even if the caller is cancelled.
     async fn in_turn<T: Send + 'static>(
         &self,
         write: impl FnOnce(&Self) -> Result<T, StorageError> + Send + 'static,
@@ -172,7 +176,8 @@ impl<D: Durable> OnDisk<D> {
         Ok(())
     }
 
-    /// Whether no entry may be applied before a checkpoint.
+    /// Whether a checkpoint must be written before more entries are applied, because a record has raised the format or
+    /// too many changes are unsaved.
     fn needs_checkpoint(&self) -> bool {
         self.machine.with(|state| state.format() > self.machine.store.format() || state.unsaved() > UNSAVED_LIMIT)
     }
@@ -256,7 +261,7 @@ impl<D: Durable> Replicated for OnDisk<D> {
     fn install_snapshot(&self, meta: Meta, data: SnapshotData) -> BoxFuture<'_, Result<(), StorageError>> {
         Box::pin(async move {
             let (store, began) = (&self.machine.store, Instant::now());
-            // The entries that it replaces must not be written after it.
+            // Finish pending appends first, so that entries that the snapshot replaces are not written after it.
             store.flush().await?;
             self.in_turn(move |this| this.install(&meta, data)).await?;
             store.done(Work::Snapshot, began);
@@ -266,7 +271,8 @@ impl<D: Durable> Replicated for OnDisk<D> {
 
     fn current_snapshot(&self) -> BoxFuture<'_, Result<Option<Snapshot>, StorageError>> {
         Box::pin(async move {
-            // The format may be raised meanwhile, so the stored snapshot itself says whether it is one.
+            // The format may be raised concurrently, so decide by the stored snapshot. Without metadata it is only the
+            // placeholder that a format upgrade leaves.
             let stored = self.machine.store.snapshot().await?;
             let current = |stored: wire::Snapshot| match stored.meta {
                 Some(_) => whole(stored),
@@ -278,7 +284,8 @@ impl<D: Durable> Replicated for OnDisk<D> {
 
     fn replace_cluster(&self, cluster: ClusterId, node: NodeId, me: &Member) -> Result<(), StorageError> {
         let Machine { state, store, .. } = &self.machine;
-        // Checkpoints get entries that the old cluster may not have committed. So no crash may lead back to it.
+        // Switch the cluster id first. The checkpoints below include entries that the old cluster may not have
+        // committed, so the node must not rejoin that cluster after a crash.
         store.set_cluster(cluster)?;
         store.replay(Replicated::applied(self).0, |entries| {
             state.lock().apply(entries, D::apply)?;
@@ -333,7 +340,8 @@ impl<D: Durable> Arriving for Receiving<D> {
         let Self { incoming, into } = *self;
         let state = incoming.finish(encode(meta)).map_err(unwritten)?;
         let format = state.format();
-        // Whoever sees the raised store must find the checkpoint in the state.
+        // Replace the state before raising the format, so that a reader that sees the new format also finds the
+        // checkpoint.
         into.machine.replace(State::at(meta, state));
         into.raise(format)?;
         meta.last_log_id.map_or(Ok(()), |last| into.machine.store.replace_until(last))

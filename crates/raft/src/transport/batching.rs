@@ -1,5 +1,6 @@
-//! Delays the appends for a spare follower by a [`BatchDelay`]. openraft reads the entries of an append only when it is
-//! asked for it, so the next one has all that were added meanwhile.
+//! Batches the appends for a *spare* follower, which is one that the quorum does not need, by waiting for a
+//! [`BatchDelay`] between them. openraft reads an append's entries only when the stream is polled, so the next append
+//! has all entries that were added during the delay.
 
 use futures::stream::{self, BoxStream};
 use futures::{Stream, StreamExt as _};
@@ -19,7 +20,8 @@ pub struct Batcher {
     pub store: Store,
 }
 
-/// An append with only records.
+/// An append that was just sent and had only records, so no blank entry and no membership change. Only such appends are
+/// followed by a delay.
 struct Batch {
     vote: Vote,
     sent: Moment,
@@ -27,7 +29,8 @@ struct Batch {
 }
 
 impl Batcher {
-    /// The caller must ask for an append only after the follower has acknowledged the one before.
+    /// Wraps openraft's stream of appends so that it pauses between them while the follower is spare. The caller must
+    /// poll for the next append only after the follower has acknowledged the previous one.
     pub fn apply(self, appends: impl Stream<Item = Append> + Send + Unpin + 'static) -> BoxStream<'static, Append> {
         let delayed = stream::unfold((self, appends, None), |(batcher, mut appends, before)| async move {
             if let Some(batch) = before {
@@ -51,7 +54,7 @@ impl Batcher {
         }
         let mut delay = BatchDelay::after(sent, last);
         while self.store.progress(last).is_some_and(|log| delay.goes_on(self.liveness.now(), log)) {
-            // To be woken by each entry and each commit would cost more than to look now and then.
+            // Polling is cheaper than being woken for each entry and each commit.
             tokio::time::sleep(BatchDelay::STEP).await;
         }
     }

@@ -1,7 +1,8 @@
-//! Sends requests to one address. Appends reuse streams, because a call costs more than a few entries do.
+//! The gRPC client for one member's address. Small appends reuse long-lived streams, because a unary call costs more
+//! than the few entries in it.
 //!
-//! A stream carries one request at a time, and its caller owns it meanwhile. A caller that gives up drops the stream, so
-//! no later one can get its reply.
+//! A stream carries one request at a time, and the caller owns it until the reply arrives. A cancelled caller drops the
+//! stream, so a late reply can never reach the next caller.
 
 use std::time::Duration;
 
@@ -17,17 +18,19 @@ use tonic::{Code, Status, Streaming};
 
 use crate::MAX_MESSAGE;
 
-/// One for entries, and one for heartbeats.
+/// Maximum number of idle streams to keep: one for entries, and one for heartbeats.
 const IDLE_STREAMS: usize = 2;
-/// A larger append gets its own call, because a stream keeps the buffers of its largest message.
+/// Maximum size of an append on a stream, in bytes. A larger one gets a unary call, because a stream would keep the
+/// buffers of its largest message.
 const MAX_STREAMED: usize = 64 << 10;
-/// A member without streams is asked for one again after this time, because it may have been upgraded.
+/// How long to use unary calls for a member that does not implement the streaming method. Streaming is then tried
+/// again, because the member may have been upgraded.
 const ASK_AGAIN: Duration = Duration::from_secs(30);
 
 pub struct Client {
     calls: RaftClient<Channel>,
     idle: Mutex<Vec<Stream>>,
-    /// When the member last said that it has no streams.
+    /// When the member last answered the streaming method with `Unimplemented`.
     refused: Mutex<Option<Instant>>,
 }
 
@@ -59,13 +62,14 @@ impl Client {
         Ok(self.calls.clone().deliver(request).await?.into_inner())
     }
 
-    /// Drops those that have ended meanwhile.
+    /// Takes an idle stream from the pool, discarding any that have ended in the meantime.
     fn idle_stream(&self) -> Option<Stream> {
         let mut idle = std::iter::from_fn(|| self.idle.lock().pop());
         idle.find_map(|mut stream| stream.replies.message().now_or_never().is_none().then_some(stream))
     }
 
-    /// The first request travels with the call, so that it takes no longer than the others.
+    /// Opens a stream and sends `first` along with the call, which saves a round trip. Falls back to a unary call if
+    /// the member does not implement streaming.
     async fn open_with(&self, first: Request) -> Result<Reply, Status> {
         let (requests, outgoing) = unbounded();
         requests.unbounded_send(first.clone()).map_err(|_| ended())?;

@@ -13,6 +13,7 @@ use crate::core::Holdings;
 use crate::snapshot::data::Meta;
 use crate::types::{ClusterId, Entry, LogId, Member, Membership, NodeId, Record, StoredMembership, Types, Vote};
 
+/// A message lacks a required field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message} without {field}")]
 pub struct Missing {
@@ -28,7 +29,7 @@ const fn missing(message: &'static str, field: &'static str) -> Missing {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Appended {
     All,
-    /// Only the entries up to this one.
+    /// The follower accepted only the entries up to this log id.
     Partly(Option<LogId>),
     Conflict,
     HigherVote(Vote),

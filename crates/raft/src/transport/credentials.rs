@@ -1,4 +1,4 @@
-//! How members authenticate each other, and their connections.
+//! Mutual TLS between members: this member's certificate, and the listener and client channels that use it.
 
 use std::time::Duration;
 
@@ -15,10 +15,10 @@ use tonic::transport::Channel;
 /// for a quarter of an hour.
 const PING_INTERVAL: Duration = Duration::from_secs(1);
 const PING_TIMEOUT: Duration = Duration::from_secs(2);
-/// Members in the same Kubernetes cluster accept connections within milliseconds.
+/// Connect timeout. Members in the same Kubernetes cluster accept connections within milliseconds.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The certificate of this member, and what it demands of the others.
+/// This member's certificate, and the identity that it requires of its peers.
 #[derive(Clone)]
 pub struct Credentials {
     /// Certificate and trust anchors, unless mTLS is off.
@@ -57,8 +57,8 @@ impl Credentials {
         work.await
     }
 
-    /// Waits for a certificate, and opens the port for other members at this member's `address`. Each step makes its
-    /// target ready. Returns `None` if it is told to stop before.
+    /// Waits for a certificate, and then listens for other members at `address`. The readiness targets `certificate`
+    /// and `port` are marked ready after the respective step. Returns `None` if `stop` is cancelled first.
     pub async fn listen(
         &self,
         address: &str,
@@ -79,7 +79,7 @@ impl Credentials {
         }
     }
 
-    /// Connects to a member when the first request is sent.
+    /// Returns a channel to the member at `address`. It connects lazily, on the first request.
     pub fn channel(&self, address: &str) -> Result<Channel, Status> {
         let endpoint = endpoint(address).map_err(|error| Status::unavailable(error.to_string()))?;
         let endpoint = endpoint

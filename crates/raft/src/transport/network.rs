@@ -1,4 +1,5 @@
-//! Sends requests to other members: for openraft, and for the rest of this crate.
+//! Sends requests to other members: openraft's appends, votes and snapshots, and this crate's own requests. One of
+//! these is the *probe*, which asks a member for its state and exchanges addresses with it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,18 +28,19 @@ use crate::transport::batching::Batcher;
 use crate::transport::codec::{self, Appended, Missing};
 use crate::types::{ClusterId, Contact, LogId, Member, NodeId, Types, Vote};
 
-/// Members in the same Kubernetes cluster answer within milliseconds.
+/// Timeout of a probe. Members in the same Kubernetes cluster answer within milliseconds.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
-/// An append has one heartbeat interval, and this additional time for each [`APPEND_STEP`] of its bytes.
+/// The timeout of an append is one heartbeat interval, plus this time for every [`APPEND_STEP`] bytes in it.
 const APPEND_MORE: Duration = Duration::from_millis(100);
 const APPEND_STEP: usize = 128 << 10;
 /// Size and time limit of one part of a snapshot.
 const PART_BYTES: usize = 1 << 20;
 const PART_TIMEOUT: Duration = Duration::from_secs(10);
-/// After the last part the member installs the snapshot. It has one more second for each [`INSTALL_STEP`] of all bytes.
+/// The timeout of a snapshot's last part grows by one second for every this many bytes of the snapshot, because the
+/// member installs the snapshot before it replies.
 const INSTALL_STEP: u64 = 8 << 20;
-/// For so long after an append with records, a new commit index gets no message of its own. The next append or
-/// heartbeat has it.
+/// For this long after an append with records, the leader sends no message that would only update the commit index. The
+/// next append or heartbeat carries the new index instead.
 const COMMIT_WAITS: Duration = Duration::from_millis(100);
 /// Pause before an unreachable member is tried again.
 const RETRY: Duration = Duration::from_millis(250);
@@ -70,7 +72,8 @@ impl Peers {
         }
     }
 
-    /// Asks for a vote that the member must refuse, because members of all releases then name their last entry.
+    /// Returns the id of a member's last log entry. It sends a vote request for term 0, which the member must refuse,
+    /// because members of all releases include that id in their reply.
     pub(crate) async fn last_entry_of(&self, member: &Contact) -> Result<Option<LogId>, Status> {
         let request = VoteRequest::new(Vote::new(0, self.local.id), None);
         Ok(self.ask_vote(member, &request, PROBE_TIMEOUT).await?.last_log_id)
@@ -116,7 +119,8 @@ impl Peers {
         Some(state)
     }
 
-    /// Exchanges direct addresses with whichever member answers at the address of all, if there is one.
+    /// Probes whichever member answers at the shared `any_member` address, to exchange IP addresses with it. Does
+    /// nothing if no such address is configured.
     pub(crate) async fn probe_any(&self) {
         if let Some(address) = &self.local.any_member {
             let request = self.probe_request(&Member::default());
@@ -133,7 +137,10 @@ impl Peers {
         self.local.request_to(&to, request::Body::Probe(wire::ProbeRequest { replaced: self.store.lineage().bytes() }))
     }
 
-    /// Takes the cluster of another member, and those that it has replaced.
+    /// Processes another member's cluster id, and the ids of the clusters that its cluster has `replaced`.
+    ///
+    /// If it has replaced this node's cluster, a non-empty store is permanently barred from Raft. If both are in the
+    /// same cluster, this node stores any replaced ids that it did not know.
     pub(crate) async fn hear_of(&self, cluster: &[u8], replaced: &[u8]) {
         let Some((own, other)) = self.local.cluster().zip(ClusterId::parse(cluster)) else { return };
         let (ours, theirs) = (self.store.lineage(), Lineage::parse(replaced));
@@ -149,7 +156,7 @@ impl Peers {
         }
     }
 
-    /// Fails while this node must neither lead nor follow.
+    /// Fails if this node must neither lead nor follow, because its store is barred from Raft or its disk hangs.
     pub(crate) fn check_store(&self) -> Result<(), Status> {
         self.store.check_verdict().map_err(|fault| Status::unavailable(fault.to_string()))?;
         if self.store.hangs() { Err(Status::unavailable("the disk hangs")) } else { Ok(()) }
@@ -183,7 +190,7 @@ fn unexpected() -> Status {
     Status::internal("the peer sent an unexpected answer")
 }
 
-/// The refusal of a snapshot that the member `name` cannot read.
+/// Returns the error for a snapshot whose `format` is newer than the member `name` can read.
 pub(crate) fn too_new(format: u32, name: &str, newest: u32) -> Status {
     Status::failed_precondition(format!(
         "the snapshot has format {format}, and {name} reads only up to format {newest}"
@@ -202,11 +209,12 @@ impl RaftNetworkFactory<Types> for Peers {
     }
 }
 
+/// openraft's connection to one other member.
 pub struct Peer {
     target: Contact,
     peers: Peers,
-    /// The last request, if it had only records of a durable state and succeeded.
-    /// Heartbeats have their own `Peer`, which has none.
+    /// The previous append, if it succeeded, had only records, and the state machine is durable. It is used to skip
+    /// messages that would only update the commit index. Always `None` for heartbeats, which use a separate `Peer`.
     last_records: Option<SentRecords>,
 }
 
@@ -218,8 +226,9 @@ struct SentRecords {
 
 type Failure = RPCError<Types>;
 
-/// openraft repeats a request at once after a `NetworkError`, and after a pause after `Unreachable`. A member that
-/// refuses requests answers at once, so only a timeout needs no pause.
+/// Converts a gRPC error for openraft, which retries immediately after a `NetworkError`, and backs off after
+/// `Unreachable`. Only a timeout is retried immediately, because a member that refuses requests would cause a busy
+/// loop.
 fn failure(status: &Status) -> Failure {
     match status.code() {
         tonic::Code::DeadlineExceeded => NetworkError::new(status).into(),
@@ -251,7 +260,8 @@ impl Peer {
         Ok(reply)
     }
 
-    /// Fails if the member lacks entries that it has acknowledged. openraft must not hear of that.
+    /// Sends an append, and records the acknowledgement for the leader's lease. If the member turns out to lack entries
+    /// that it had acknowledged, this returns an error, because openraft must not see that conflict.
     async fn append_unless_lost(&self, rpc: &mut AppendEntriesRequest<Types>) -> Result<Appended, Status> {
         let (liveness, term, node) = (&self.peers.liveness, rpc.vote.leader_id.term, self.target.node);
         let (matched, sent) = (liveness.matched(term, node), liveness.now());
@@ -263,7 +273,7 @@ impl Peer {
             Appended::Conflict if rpc.prev_log_id.map(|id| id.index) > matched => None,
             Appended::Conflict => {
                 tracing::warn!(member = self.target.member.name, "member lacks entries that it has acknowledged");
-                // A heartbeat that does not fit its log makes the member stop.
+                // Resend it as a heartbeat. A heartbeat that conflicts with the member's log makes that member stop.
                 rpc.entries.clear();
                 self.exchange(rpc).await?;
                 return Err(Status::data_loss("the member lacks entries that it has acknowledged"));
@@ -314,9 +324,10 @@ impl Peer {
         }
     }
 
-    /// An empty part is the last. Parts are read only once, so a member that has lost some needs another attempt.
+    /// Streams a checkpoint to the member, and ends it with an empty part. The parts can be read only once, so this
+    /// fails if the member has lost earlier ones, and openraft must start over.
     async fn send_checkpoint(&self, vote: Vote, meta: &Meta, format: u32, mut parts: Parts) -> Result<Vote, Status> {
-        // A release that knows no formats would take the parts for format 1.
+        // Check the member's format first: a release that predates formats would misread the parts as format 1.
         let state = self.peers.probe_node(self.target.node, &self.target.member).await;
         let newest = state.ok_or_else(|| Status::unavailable("no answer from the peer"))?.newest_format.max(1);
         if newest < format {
@@ -341,7 +352,7 @@ impl Peer {
         }
     }
 
-    /// Returns the member's vote, and the offset that it expects next.
+    /// Sends one part of a snapshot. Returns the member's vote, and the offset that it expects next.
     async fn send_part(&self, part: wire::SnapshotPart) -> Result<(Vote, u64), Status> {
         let limit = if part.last { install_limit(part.offset + part.data.len() as u64) } else { PART_TIMEOUT };
         match self.call(request::Body::Snapshot(part), limit).await? {
@@ -355,7 +366,7 @@ impl Peer {
     async fn send_or_wait(&self, vote: Vote, snapshot: Snapshot) -> Result<Vote, Status> {
         let sent = self.send(vote, snapshot).await;
         while sent.is_err() && !self.peers.reaches(&self.target).await {
-            // A member that returns announces nothing.
+            // Polls, because no event signals that the member is back.
             tokio::time::sleep(RETRY).await;
         }
         sent

@@ -11,24 +11,25 @@ use tokio::net::TcpListener;
 use tonic::service::{InterceptorLayer, Routes};
 use tonic::transport::server::Connected;
 
-/// Interval of HTTP/2 PINGs, which find connections that nobody closed.
+/// Interval of HTTP/2 PINGs, which detect dead connections that were never closed.
 const PING_INTERVAL: Duration = Duration::from_secs(2);
 const PING_TIMEOUT: Duration = Duration::from_secs(3);
 /// Time for open connections to close during shutdown.
 const GRACE: Duration = Duration::from_secs(1);
 /// Concurrent requests on one connection. Members need only a few, and tonic has no limit by default.
 const STREAMS_PER_CONNECTION: u32 = 64;
-/// h2's default protection against clients that open and reset streams, which tonic disables.
+/// Limits on reset streams, against clients that rapidly open and reset them. These are h2's defaults, which tonic
+/// would otherwise disable.
 const PENDING_RESETS: usize = 20;
 const ERROR_RESETS: usize = 1024;
 
-/// How often binding the address is tried, as in upstream.
+/// Maximum number of attempts to bind the address, the same as in upstream.
 const BIND_TRIES: u32 = 240;
 const BIND_WAIT_MS: std::ops::RangeInclusive<u64> = 250..=750;
 /// The attempt after which a warning is logged, about 10 s after the first.
 const BIND_IS_LATE: u32 = 20;
 
-/// Listens on this member's address, which the machine may not have yet.
+/// Listens on this member's address. Retries for about two minutes, because the machine may not have that address yet.
 pub async fn bind(address: &str) -> Result<TcpListener, BoxError> {
     let mut tries = 0;
     loop {
@@ -49,8 +50,8 @@ pub async fn bind(address: &str) -> Result<TcpListener, BoxError> {
     }
 }
 
-/// A member with a DNS name listens on all addresses: in a dual-stack cluster, its own `/etc/hosts` and the DNS that
-/// its peers ask may give addresses of different families.
+/// Makes one attempt to bind `address`. With a DNS name, the member listens on all addresses, because in a dual-stack
+/// cluster its own `/etc/hosts` and its peers' DNS may return different IP families.
 async fn listen(address: &str) -> Result<TcpListener, BoxError> {
     let (host, port) = address.rsplit_once(':').ok_or("the port is missing")?;
     let is_literal = host == "localhost" || host.starts_with('[') || host.parse::<IpAddr>().is_ok();
@@ -58,7 +59,8 @@ async fn listen(address: &str) -> Result<TcpListener, BoxError> {
     listener.map_err(|error| runtime::error_chain(&error).into())
 }
 
-/// Serves other members, and further services of the application, until stopped. Each request has `stop` as an extension.
+/// Serves `routes`, which are the Raft service and any further services of the application, until `stop` is cancelled.
+/// Handlers find `stop` in the extensions of each request.
 pub async fn serve<C>(
     routes: Routes,
     incoming: impl Stream<Item = io::Result<C>>,

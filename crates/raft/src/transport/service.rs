@@ -34,9 +34,11 @@ use crate::transport::codec::{self, Appended, Missing};
 use crate::transport::network::{Peers, too_new};
 use crate::types::{ClusterId, Entry, LogId, NodeId, Vote};
 
-/// Committed bytes that wait in memory to be applied, above which a member takes no more entries.
+/// Backpressure limit: a follower accepts no new entries while more than this many bytes of committed entries are
+/// waiting to be applied.
 const MAX_BACKLOG: u64 = 16 << 20;
-/// Pause before the leader hears that its entries were not taken. It sends them again at once.
+/// Delay of the reply to an append that exceeds the backlog limit. The leader resends the entries immediately, so this
+/// delay sets its retry rate.
 const BACKLOG_PAUSE: Duration = Duration::from_millis(50);
 
 /// The service of the Raft port. Clones share the node.
@@ -50,7 +52,7 @@ pub struct PeerService {
     store: Store,
     peers: Peers,
     incoming: IncomingSnapshot,
-    /// Only for a durable state.
+    /// Receives a checkpoint from the leader. `None` unless the state machine is durable.
     checkpoint: Option<IncomingCheckpoint>,
 }
 
@@ -73,7 +75,7 @@ impl PeerService {
         }
     }
 
-    /// Removes the parts of a snapshot whose leader has sent no more for so long.
+    /// Discards a partly received snapshot if its last part arrived more than `age` ago.
     pub(crate) async fn drop_snapshots_older_than(&self, age: Duration) {
         self.incoming.drop_older_than(age);
         if let Some(checkpoint) = &self.checkpoint {
@@ -86,7 +88,8 @@ impl PeerService {
         RaftServer::new(self).max_decoding_message_size(MAX_MESSAGE).max_encoding_message_size(MAX_MESSAGE)
     }
 
-    /// Handles one request. Any member may probe this one or retire; all other requests must come from its cluster.
+    /// Handles one request. Status probes and requests to retire a damaged member are accepted from any peer. All other
+    /// requests must come from this member's cluster.
     pub async fn answer(&self, request: wire::Request) -> Result<wire::Reply, Status> {
         let is_probe = matches!(request.body, Some(request::Body::Probe(_)));
         let is_for_any = is_probe && request.to_name.is_empty();
@@ -117,15 +120,16 @@ impl PeerService {
         Ok(wire::Reply { body: Some(body) })
     }
 
-    /// Accepts requests of this cluster for this member. The member stays in the cluster while the guard is held.
+    /// Checks that a request is for this cluster and this node id, and that the store is usable. The node cannot change
+    /// its cluster while the returned guard is held.
     async fn admit(&self, request: &wire::Request) -> Result<RwLockReadGuard<'_, ()>, Status> {
         let staying = self.local.stay_in_cluster().await;
         let (theirs, ours) = (ClusterId::parse(&request.cluster), self.local.cluster());
         if theirs.is_some() && theirs == ours && request.to_node == self.local.id {
             return self.peers.check_store().map(|()| staying);
         }
-        // The leader of another cluster has this node as a member. If this node bootstrapped a cluster alone, because
-        // its list was too short, it gives that one up.
+        // The leader of another cluster considers this node its member. Record that, because a node that bootstrapped
+        // its own cluster from an incomplete member list must then give that cluster up.
         if let (Some(theirs), Some(request::Body::Append(_))) = (theirs, &request.body) {
             if let Some(leader) = &request.from {
                 self.local.addresses.remember(codec::read_member(leader.clone()));
@@ -141,6 +145,7 @@ impl PeerService {
         Err(Status::not_found(format!("this is member {me} of {ours}, not {to} of {theirs}")))
     }
 
+    /// Returns this member's reply to a status probe.
     pub(crate) fn state(&self) -> wire::ProbeReply {
         let metrics = self.raft.metrics().borrow_watched().clone();
         let members = metrics.membership_config.membership();
@@ -177,8 +182,11 @@ impl PeerService {
         Some(Holdings { cluster: self.local.cluster().filter(|_| log.last_log.is_some()), last: log.last_log, missing })
     }
 
-    /// Refuses a leader that has other entries in the place of committed ones. It was elected by a member whose volume
-    /// went back in time unnoticed. Raft would take them for equal, and this store may have the only copy of its own.
+    /// Checks that the leader's log agrees with the entries that this member knows to be committed. If not, the store
+    /// is permanently barred from Raft.
+    ///
+    /// Such a leader can be elected if a voter's volume was rolled back unnoticed. Raft would assume that the committed
+    /// entries are equal, while this store may have the only copy of the original ones.
     async fn compare_history(&self, vote: Vote, previous: Option<LogId>, entries: &[Entry]) -> Result<(), Status> {
         let Some(committed) = self.store.committed() else { return Ok(()) };
         let may_differ = |id: &LogId| id.index <= committed.index && id.leader_id != committed.leader_id;
@@ -210,7 +218,7 @@ impl PeerService {
         let postpones = !is_heartbeat && previous.is_some() && self.backlog() > MAX_BACKLOG;
         if postpones {
             rpc.entries.clear();
-            // Limits how often the leader sends them.
+            // Slows down the leader's retries.
             tokio::time::sleep(BACKLOG_PAUSE).await;
         }
         let mends = self.store.is_torn() && completes_log(&rpc);
@@ -220,7 +228,8 @@ impl PeerService {
             Ok(_) => Appended::All,
             Err(AppendError::HigherVote(vote)) => return Ok(codec::append_reply(&Appended::HigherVote(vote))),
             Err(AppendError::Conflict { log_id, .. }) => {
-                // A heartbeat names the last entry that this member has acknowledged.
+                // A heartbeat refers to the last entry that this member has acknowledged, so a conflict means data
+                // loss.
                 if is_heartbeat {
                     let cause = "the volume was restored from an older copy, or lost data";
                     let what = format!("the log lacks entry {}, which it once had: {cause}", log_id.index);
@@ -248,19 +257,21 @@ impl PeerService {
         self.refuse_own_vote(&rpc.vote)?;
         self.refuse_while_leading()?;
         if self.store.is_torn() {
-            // Raft refuses a candidate without a log.
+            // With a torn log, vote only for a candidate whose log is known to be the longest. Clearing the log id of
+            // any other candidate makes openraft refuse it.
             rpc.last_log_id = rpc.last_log_id.filter(|last| self.liveness.is_longest_log(*last));
         }
         let own = self.raft.metrics().borrow_watched().vote;
         if self.gate.is_closed() && own.is_committed() && own.leader_id.node_id == self.local.id {
-            // Otherwise a leader votes for nobody while a majority follows it.
+            // Mark the request as a leadership transfer. Otherwise a leader refuses to vote while it has a quorum.
             rpc.leadership_transfer_from = Some(own);
         }
         let reply = self.raft.vote(rpc).await.map_err(stopped)?;
         Ok(codec::vote_reply(&reply))
     }
 
-    /// Raft would take its own vote in a request as proof that it leads, and panic.
+    /// Rejects a request whose vote names this node as the leader or candidate. openraft would take that as proof that
+    /// it leads, and panic.
     fn refuse_own_vote(&self, vote: &Vote) -> Result<(), Status> {
         if vote.leader_id.node_id == self.local.id {
             return Err(Status::invalid_argument("the request has the vote of its own receiver"));
@@ -268,8 +279,8 @@ impl PeerService {
         Ok(())
     }
 
-    /// A member that reaches the leader, but is not reached, must not replace it. A leader that hands leadership over
-    /// votes for its successor.
+    /// Rejects a vote request while this node holds the leader lease. Otherwise a member that can send to the leader
+    /// but not receive from it could depose it. A leader that is transferring leadership does vote for its successor.
     fn refuse_while_leading(&self) -> Result<(), Status> {
         let leads = self.liveness.leads_until(&self.raft.metrics().borrow_watched()).is_some();
         if leads && !self.gate.is_closed() {
@@ -278,7 +289,7 @@ impl PeerService {
         Ok(())
     }
 
-    /// Takes one part of a snapshot. Installs the snapshot after the last part.
+    /// Receives one part of a snapshot, and installs the snapshot after the last part.
     async fn snapshot(&self, part: wire::SnapshotPart) -> Result<wire::SnapshotReply, Status> {
         let vote = codec::read_vote(part.vote.ok_or_else(|| Status::invalid_argument("snapshot without vote"))?);
         self.refuse_own_vote(&vote)?;
@@ -308,10 +319,12 @@ impl PeerService {
         self.changes.add(request.node, codec::read_member(member), request.newest_format.max(1)).await
     }
 
-    /// Stands for election if the leader `from` hands leadership over. Its request may arrive after another member was
-    /// elected. An election would end that leadership, and this node would break its promise to vote for nobody else.
+    /// Handles `TimeoutNow`: starts an election because the leader `from` is transferring leadership. The request is
+    /// refused if another member was elected in the meantime, since an election would depose that leader and break the
+    /// voter's lease.
     ///
-    /// The last leader repeats its request until it hears of the next one. If this is the next one, Raft ignores that.
+    /// The old leader repeats its request until it learns of the new one. If this node already is the new leader,
+    /// openraft ignores the trigger.
     async fn take_over(&self, from: Option<wire::Member>) -> Result<reply::Body, Status> {
         // A member that is about to stop would become a leader that writes nothing.
         let _writing = self.may_write().await?;
@@ -362,7 +375,7 @@ impl RaftPort for PeerService {
         requests: Request<Streaming<wire::Request>>,
     ) -> Result<Response<Self::DeliverEachStream>, Status> {
         let service = Arc::new(self.clone());
-        // An open stream would delay the end of the server.
+        // End the stream on shutdown, because an open one would delay the server's graceful stop.
         let has_stopped =
             requests.extensions().get::<CancellationToken>().cloned().unwrap_or_default().cancelled_owned();
         let answer = move |request| {

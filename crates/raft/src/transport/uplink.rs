@@ -1,7 +1,8 @@
-//! A follower's connection to the leader, for the messages of a service.
+//! The *uplink*: a bidirectional gRPC stream from a follower to the current leader, for the service's own messages.
 //!
-//! Only this side is shared. The leader's sides differ: placement sends orders for many streams and refuses followers
-//! that come too early, the scheduler queues jobs apart from urgent messages.
+//! Only the follower's side is implemented here, because the leader's side differs between the services. Placement's
+//! leader sends orders for many sidecar streams and refuses followers that connect too early. The scheduler's leader
+//! queues jobs separately from urgent messages.
 
 use std::pin::pin;
 use std::time::Duration;
@@ -16,46 +17,47 @@ use tonic::{Response, Status, Streaming};
 use crate::node::Node;
 use crate::transport::credentials::Credentials;
 
-/// Interval of checks whether the leader is still the same. Streams of sidecars wait for a new leader.
+/// Interval of checks whether the leader has changed. It is short because the sidecars' streams wait for the new
+/// leader.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// Pause before the next attempt, in milliseconds.
 const RETRY_MS: std::ops::Range<u64> = 50..150;
 /// Time limit for opening a connection.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// A service whose replicas send messages to the leader and get some back.
+/// The follower's side of a service: opens the stream to the leader, and handles the events on it.
 pub trait Follower: Send + Sync + 'static {
     /// A message to the leader.
     type ToLeader: Send + 'static;
-    /// A message of the leader.
+    /// A message from the leader.
     type ToFollower: Send + 'static;
-    /// Messages that may wait for the leader.
+    /// Capacity of the queue of messages to the leader.
     const CAPACITY: usize;
 
-    /// Opens the stream to the leader, which sends the messages of `queue`.
+    /// Makes the gRPC call to the leader, with the messages from `queue` as its request stream.
     fn dial(
         leader: Channel,
         queue: mpsc::Receiver<Self::ToLeader>,
     ) -> impl Future<Output = Result<Response<Streaming<Self::ToFollower>>, Status>> + Send;
 
-    /// The connection is open.
+    /// Called when a connection has been established.
     fn connected(&self, uplink: Uplink<Self::ToLeader>) -> impl Future<Output = ()> + Send;
 
-    /// A message of the leader arrived on the connection with this number.
+    /// Called for each message from the leader. `number` identifies the connection, as in [`Uplink::number`].
     fn received(&self, number: u64, message: Self::ToFollower) -> impl Future<Output = ()> + Send;
 
-    /// The connection with this number has ended.
+    /// Called when the connection `number` has ended.
     fn disconnected(&self, number: u64) -> impl Future<Output = ()> + Send;
 }
 
 /// An open connection to the leader. Dropping it closes the connection.
 #[derive(Debug)]
 pub struct Uplink<M> {
-    /// Distinguishes it from earlier connections.
+    /// Sequence number that distinguishes this connection from earlier ones.
     pub number: u64,
     /// Queue of messages to the leader.
     pub to_leader: mpsc::Sender<M>,
-    /// Closes the connection when it is dropped. Nothing is sent.
+    /// A guard that closes the connection when it is dropped. No value is ever sent on it.
     pub open: oneshot::Sender<()>,
 }
 
@@ -67,7 +69,7 @@ pub struct UplinkTask<F> {
 }
 
 impl<F: Follower> UplinkTask<F> {
-    /// Connects only once it [runs](Self::run).
+    /// Creates the task. It does not connect until it [runs](Self::run).
     pub fn new(node: Node, credentials: Credentials, follower: F) -> Self {
         Self { node, credentials, follower }
     }
@@ -102,7 +104,7 @@ impl<F: Follower> UplinkTask<F> {
 
     /// Connects to the leader, and passes its messages on until the connection ends or another member leads.
     async fn connect(&self, number: u64, leader: &str) -> Result<(), Status> {
-        // Raft has its own connection, so that these messages do not delay heartbeats.
+        // Use a connection separate from Raft's, so that these messages do not delay heartbeats.
         let Credentials { security, identity } = &self.credentials;
         let channel = client::channel(leader, security.client(identity.clone()));
         let channel = channel.map_err(|error| Status::unavailable(error.to_string()))?;
@@ -145,7 +147,7 @@ impl<F: Follower> UplinkTask<F> {
             tokio::select! {
                 biased;
                 Ok(()) = roles.changed() => {}
-                // Nothing announces another address of the same leader.
+                // Polls, because no event signals that the same leader has a new address.
                 () = self.node.tick(CHECK_INTERVAL) => {}
             }
         }

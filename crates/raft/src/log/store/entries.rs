@@ -1,4 +1,5 @@
-//! Entries on the disk. The older ones may be in redb and the newer ones in the write-ahead log. All calls block.
+//! Reads, appends and removes log entries on the disk. After an upgrade of the storage format, older entries may still
+//! be in redb while newer ones are in the write-ahead log. All calls block.
 
 use std::io;
 use std::ops::Range;
@@ -16,7 +17,7 @@ use crate::types::{Entry, LogId, StorageError};
 /// Size limit of the entries that are read at once, unless a single record is larger.
 pub(super) const BATCH_BYTES: usize = 1 << 20;
 
-/// The entry in a row.
+/// Decodes the entry in a row of the write-ahead log.
 pub(super) fn entry_in(row: &[u8]) -> Io<Entry> {
     read_entry(decode::<Logged>(row)?.entry.unwrap_or_default())
 }
@@ -88,7 +89,8 @@ impl Store {
         }
     }
 
-    /// From now on this is the log of a durable state.
+    /// Measures the existing log and starts tracking the sizes of its entries, so that it can be purged by `limits`.
+    /// Only the log of a durable state is tracked.
     pub(crate) fn track(&self, limits: LogLimits) -> Result<(), StorageError> {
         let measure = || -> Io<_> {
             let mut sizes = LogSizes::new(limits);
@@ -120,7 +122,8 @@ impl Store {
         Ok(write.commit()?)
     }
 
-    /// The newer entries go first, so that a crash leaves no gap.
+    /// Truncates the log from the index `since` on. The write-ahead log, which has the newer entries, is truncated
+    /// before redb, so that a crash in between leaves no gap.
     pub(super) fn drop_since(&self, since: u64) -> Io<()> {
         self.shared.tail.lock().truncate(since);
         if let Some(wal) = self.wal() {
@@ -138,7 +141,7 @@ impl Store {
         self.finish_purge()
     }
 
-    /// Removes the entries that redb calls purged from the write-ahead log and from memory.
+    /// Applies the purge position that is stored in redb to the write-ahead log and to the entries in memory.
     pub(super) fn finish_purge(&self) -> Io<()> {
         let Some(last) = self.get::<wire::LogId>(PURGED)? else { return Ok(()) };
         self.shared.tail.lock().purge(last.index);

@@ -1,4 +1,7 @@
-//! The format of a store. From format 2 on, new entries are in a write-ahead log, and the state has the snapshot.
+//! Reads and upgrades a store's format version, and opens the write-ahead log if the format has one.
+//!
+//! In format 1, redb holds the log and the snapshot. From format 2 on, new entries go to a write-ahead log, and the
+//! state machine's own checkpoints serve as snapshots.
 
 use std::path::Path;
 use std::sync::atomic::Ordering;
@@ -54,7 +57,7 @@ impl Store {
         self.open_wal_in(folder, tail, missing).map_err(fail)
     }
 
-    /// How far the readable log ends before its recorded end.
+    /// Returns by how many bytes the readable log falls short of the end offset that was last recorded as synced.
     fn missing_bytes(&self, folder: &Path, tail: Option<&TornTail>) -> Io<u64> {
         let Some(last) = list(folder)?.0.pop() else { return Ok(0) };
         let end = last.start + last.path.metadata()?.len() - tail.map_or(0, |tail| tail.bytes.len() as u64);
@@ -70,7 +73,7 @@ impl Store {
             return Ok(());
         }
         if let Some(tail) = tail {
-            // A log that is also damaged stays as it is.
+            // Verify the rest of the log first, so that a log that is also damaged is left unchanged.
             StoppedWal::read(folder, torn.unwrap_or_default())?;
             self.drop_tail(&tail, folder)?;
         }
@@ -79,19 +82,22 @@ impl Store {
         self.finish_purge()
     }
 
-    /// For a store whose file has lost its content. The folder has all entries, once a checkpoint has those that came
-    /// during the raise.
+    /// Opens the write-ahead log of a store whose redb file is empty, assuming format 2. The log folder and a
+    /// checkpoint are enough to read the state, once a checkpoint covers the entries that went to redb during the
+    /// format upgrade.
     pub(super) fn open_wal_without_file(&self) -> Result<(), OpenError> {
         self.shared.format.store(WITH_WAL, Ordering::Release);
         self.open_known_wal()
     }
 
-    /// Like [`Store::open_wal`], for a format that this crate knows by itself.
+    /// Like [`Store::open_wal`], but only for format 2. A later format is opened once the service has said that it
+    /// supports it.
     pub(super) fn open_known_wal(&self) -> Result<(), OpenError> {
         self.open_wal(WITH_WAL)
     }
 
-    /// Fails if the format is above `newest`.
+    /// Fails if the store's format is above `newest`, the newest that the caller can read. Otherwise opens the
+    /// write-ahead log, if the format has one.
     pub fn admit(&self, newest: u32) -> Result<(), OpenError> {
         if self.format() > newest {
             return Err(OpenError::Format { found: self.format(), supported: newest });
@@ -99,12 +105,14 @@ impl Store {
         self.open_wal(newest)
     }
 
-    /// Raises the format, and removes the snapshot. The state must have a checkpoint that replaces it. Blocks.
+    /// Upgrades the store to `format`: creates the write-ahead log, and discards the snapshot in redb. The state
+    /// machine must already have a checkpoint that replaces that snapshot. Blocks.
     pub fn raise_format(&self, format: u32) -> Result<(), StorageError> {
         let raise = || -> Io<()> {
             let folder = self.shared.folder.as_deref().filter(|_| self.wal().is_none());
             let wal = folder.map(Wal::create).transpose()?;
-            // Releases that know no formats refuse a snapshot without metadata, before they change anything.
+            // Releases that predate formats refuse to start on a snapshot without metadata, before they change
+            // anything.
             let unreadable = wire::Snapshot { meta: None, state: format!("format {format}").into() };
             self.write(Durability::Immediate, |write| {
                 let mut meta = write.open_table(META)?;

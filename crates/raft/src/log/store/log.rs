@@ -1,7 +1,7 @@
-//! openraft's view of the store: log entries and the vote.
+//! Implements openraft's log storage traits for the store: log entries and the vote.
 //!
-//! `append` returns before the disk has the entries. openraft demands ordered writes, so a vote and a truncation wait
-//! for them.
+//! `append` returns before the entries are on the disk. openraft requires writes to be ordered, so saving a vote and
+//! truncating the log first wait for all pending appends.
 
 use std::fmt::Debug;
 use std::ops::{Bound, Range, RangeBounds};
@@ -18,7 +18,7 @@ use crate::transport::codec;
 use crate::types::{Entry, LogId, StorageError, Types, Vote};
 
 impl Store {
-    /// Reads the entries of a range, until they have at least `most` bytes.
+    /// Reads the entries in `range` from memory and the disk, stopping once they add up to at least `most` bytes.
     async fn read(&self, range: Range<u64>, most: usize) -> Result<Vec<Entry>, StorageError> {
         let recent = self.shared.tail.lock().read(&range, most);
         let older = range.start..recent.first().map_or(range.end, |entry| entry.log_id.index);
@@ -117,7 +117,8 @@ impl RaftLogStorage<Types> for Store {
 
     async fn purge(&mut self, log_id: LogId) -> Result<(), StorageError> {
         self.begin_purge(log_id).await;
-        // A durable state is purged every few seconds under load, and its checkpoint does not depend on that.
+        // With a durable state, do not wait for the purge. It happens every few seconds under load, and the checkpoint
+        // does not depend on it.
         if self.is_tracked() { Ok(()) } else { self.flush().await }
     }
 }

@@ -1,4 +1,5 @@
-//! A file that redb only reads. It writes whenever it opens or closes a database, so these writes stay in memory.
+//! A redb storage backend that never modifies its file. redb writes whenever it opens or closes a database, so this
+//! backend keeps all writes in memory and overlays them on what it reads from the file.
 
 use std::fs::{File, TryLockError};
 use std::io::{self, Read as _, Seek as _, SeekFrom};
@@ -14,14 +15,15 @@ pub struct Overlay(Mutex<Layers>);
 struct Layers {
     file: File,
     length: u64,
-    /// Bytes of the file that were never cut off.
+    /// Length of the file's prefix that reads still see. `set_len` lowers it, and the bytes beyond it read as zeros.
     visible: u64,
-    /// With their offsets, the newest last.
+    /// The writes kept in memory, as offset and data, oldest first.
     writes: Vec<(u64, Vec<u8>)>,
 }
 
 impl Overlay {
-    /// Fails if a member uses the file, and keeps members out.
+    /// Opens the file with a shared lock. Fails if a running member has it open, and keeps members from opening it
+    /// meanwhile.
     pub fn open(path: &Path) -> Result<Self, DatabaseError> {
         let file = crate::log::uncached::open(path)?;
         // Not all file systems have locks.
@@ -33,7 +35,7 @@ impl Overlay {
     }
 }
 
-/// Bytes from `from` to `to`, but at most `most`.
+/// Returns `to - from`, clamped to the range from 0 to `most`.
 fn distance(from: u64, to: u64, most: usize) -> usize {
     usize::try_from(to.saturating_sub(from)).map_or(most, |bytes| bytes.min(most))
 }

@@ -1,4 +1,4 @@
-//! What waits for the [`writer`](super::writer) of the log.
+//! The queue of appends and purges that are waiting for the log's [`writer`](super::writer).
 
 use std::io;
 
@@ -18,11 +18,11 @@ pub struct Batch {
 #[derive(Default)]
 pub struct Queue {
     pub next: Option<Batch>,
-    /// When the running write began.
+    /// When the write in flight began. `None` while the writer is idle.
     pub busy_since: Option<Instant>,
-    /// Nothing is written after an error, which would leave a gap.
+    /// The first write error. Nothing more is written after it, because that would leave a gap in the log.
     pub failure: Option<io::Error>,
-    /// The entries up to this one are on the disk.
+    /// The last entry that has been synced to the disk.
     pub flushed: Option<LogId>,
 }
 

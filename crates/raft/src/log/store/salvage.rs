@@ -21,17 +21,17 @@ use crate::types::{ClusterId, Entry, LogId};
 /// The readable parts of a store, without the checkpoint of a durable state.
 #[derive(Default)]
 pub struct Remains {
-    /// The state in format 1, and the last entry that it includes.
+    /// The snapshot of a store in format 1, and the last entry that it covers.
     pub snapshot: Option<(Bytes, Option<LogId>)>,
-    /// What cannot be read, for the user.
+    /// Descriptions of the unreadable parts, for the user.
     pub faults: Vec<String>,
-    /// Whether the store has had a format with a folder.
+    /// Whether the store has or had a write-ahead log folder, as it does from format 2 on.
     pub has_folder: bool,
     /// The cluster of the store.
     pub cluster: Option<ClusterId>,
-    /// Those that it has replaced.
+    /// The clusters that the store's cluster has replaced.
     pub lineage: Lineage,
-    /// Where the log was known to end.
+    /// The byte offset up to which the write-ahead log was recorded as synced.
     recorded_end: u64,
     in_file: BTreeMap<u64, Entry>,
     wal: StoppedWal,
@@ -47,12 +47,13 @@ pub enum Salvaged {
 }
 
 impl Remains {
-    /// Reads the store with this file, which no member may use. Blocks.
+    /// Reads whatever is readable of the store whose database is `file`. No running member may have it open. Blocks.
     pub fn read(file: &Path) -> Self {
         let mut remains = catch_unwind(|| read_file(file)).ok().and_then(Result::ok).unwrap_or_default();
         let folder = Store::log_folder(file);
         remains.has_folder |= folder.exists();
-        // The file has jobs only before there is a folder, and nothing tells which of its bytes are wrong.
+        // The redb file holds the jobs only while there is no log folder. Verification cannot tell which of its bytes
+        // are wrong, so the whole file is suspect.
         if !remains.has_folder && Store::verify_file(file).is_err() {
             remains.faults.push(format!("parts of {}; jobs from it may have wrong content", file.display()));
         }
@@ -75,7 +76,8 @@ impl Remains {
         wire::SnapshotMeta::decode(meta).ok()?.last.map(codec::read_log_id)
     }
 
-    /// What the store has, if its checkpoint includes the entries up to `saved`, and is `whole` or not.
+    /// Summarizes how much of the store is readable. `saved` is the last entry that the state's checkpoint covers, and
+    /// `is_whole` says whether that checkpoint is undamaged. Both are ignored if the store has a snapshot in format 1.
     pub fn holdings(&self, saved: Option<LogId>, is_whole: bool) -> Holdings {
         let (saved, is_whole) =
             self.snapshot.as_ref().map_or((saved, is_whole), |(_, last)| (*last, self.faults.is_empty()));
@@ -87,12 +89,12 @@ impl Remains {
         Holdings { cluster: self.cluster, last, missing: count(last).saturating_sub(readable) }
     }
 
-    /// Whether the log ends before this entry.
+    /// Whether the log has readable entries, but none at or after `index`.
     pub fn ends_before(&self, index: u64) -> bool {
         self.first_from(0).is_some() && self.first_from(index).is_none()
     }
 
-    /// The log in its order. Purged entries are missing, too.
+    /// Iterates over the readable records and the gaps between them, in log order. Purged entries also appear as a gap.
     pub fn log(&self) -> impl Iterator<Item = Salvaged> {
         let mut next = 0;
         let entries = std::iter::from_fn(move || {
@@ -120,7 +122,7 @@ impl Remains {
     }
 }
 
-/// What redb has, as far as it can be read.
+/// Reads whatever is readable of the redb file.
 fn read_file(file: &Path) -> Io<Remains> {
     let opened = Overlay::open(file).and_then(|overlay| builder().create_with_backend(overlay));
     let store = Store::prepare("", opened, Medium::Overlay, None).map_err(std::io::Error::other)?;

@@ -1,4 +1,4 @@
-//! What a member knows of its log without asking the disk.
+//! The in-memory part of the log: a cache of the most recent entries, and the sizes of all entries.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -8,7 +8,8 @@ use openraft::EntryPayload;
 use crate::core::LogSizes;
 use crate::types::Entry;
 
-/// Limits of the entries in memory, for a durable state. Those from the last written batch on are always there.
+/// Limits of the cache for a durable state; other logs cache nothing extra. The last written batch and all later
+/// entries always stay in memory, whatever their size.
 const RECENT_BYTES: usize = 4 << 20;
 const RECENT_ENTRIES: usize = 256;
 /// About what an entry needs on the disk beside its record.
@@ -16,7 +17,7 @@ const ENTRY_OVERHEAD: usize = 64;
 
 #[derive(Default)]
 pub struct Tail {
-    /// Only for a durable state.
+    /// The sizes of all entries in the log. They are tracked only for a durable state.
     pub sizes: Option<LogSizes>,
     recent: VecDeque<Entry>,
     recent_bytes: usize,
@@ -37,7 +38,7 @@ impl Tail {
         }
     }
 
-    /// Drops entries before this one while there are too many.
+    /// Evicts the oldest entries while the cache exceeds its limits, but only entries before `index`.
     pub fn trim_before(&mut self, index: u64) {
         while self.recent.front().is_some_and(|oldest| oldest.log_id.index < index)
             && (self.sizes.is_none() || self.recent_bytes > RECENT_BYTES || self.recent.len() > RECENT_ENTRIES)
@@ -71,7 +72,8 @@ impl Tail {
         self.recent_bytes = self.recent.iter().map(size).sum();
     }
 
-    /// The entries of the range that are in memory, until they have at least `most` bytes. They are its last ones.
+    /// Returns the cached entries in `range`, stopping once they add up to at least `most` bytes. The cache holds the
+    /// end of the log, so the caller must read any earlier part of the range from the disk.
     pub fn read(&self, range: &Range<u64>, most: usize) -> Vec<Entry> {
         let start = self.recent.partition_point(|entry| entry.log_id.index < range.start);
         let mut bytes = 0;

@@ -1,5 +1,7 @@
-//! The end of a write-ahead log that a crash left incomplete. `raft-log` would refuse some such ends, and would take a
-//! damaged length anywhere in the last file for one.
+//! Finds and removes a *torn tail*: an incomplete write that a crash left at the end of the write-ahead log.
+//!
+//! The recovery in `raft-log` is not used. It rejects some torn tails, and would mistake a damaged length field
+//! anywhere in the last file for one.
 
 use std::fs::{self, File};
 use std::io;
@@ -11,13 +13,13 @@ use super::{Io, Store};
 use crate::core::BrokenRecord;
 use crate::log::uncached;
 
-/// The last dropped tail, beside the log's folder.
+/// Name of the file, next to the log's folder, that keeps a copy of the most recently dropped tail.
 const KEPT: &str = "torn-tail";
 
 pub struct TornTail {
     file: PathBuf,
     offset: usize,
-    /// Empty if all that is missing belongs into a later file.
+    /// The bytes to drop. Empty if this file is intact, but the next file is empty or missing.
     pub bytes: Vec<u8>,
 }
 
@@ -29,14 +31,15 @@ pub enum End {
 }
 
 impl TornTail {
-    /// Fails with [`io::ErrorKind::InvalidData`] if the last file is damaged. Changes nothing.
+    /// Returns the log's torn tail, if it has one, without changing any file. Fails with [`io::ErrorKind::InvalidData`]
+    /// if the last file is damaged in a way that no crash explains.
     pub fn find(folder: &Path) -> io::Result<Option<Self>> {
         let (mut files, has_empty_file) = list(folder)?;
         let last = files.pop().ok_or_else(|| damaged("its files are empty"))?;
         let mut bytes = uncached::read(&last.path)?;
         last.check_beginning(&bytes)?;
         match end_of(&bytes) {
-            // A full file has a successor, whose first record is written at once.
+            // A full file is always followed by another one, whose first record is written immediately.
             End::Whole if has_empty_file || bytes.len() >= FILE_BYTES => {
                 Ok(Some(Self { file: last.path, offset: bytes.len(), bytes: Vec::new() }))
             }
@@ -66,13 +69,14 @@ pub fn end_of(file: &[u8]) -> End {
 }
 
 impl Store {
-    /// Bytes of the incomplete write that [`Store::open_to_read`] leaves out, if there is one. They are 0 if the newest
-    /// file is empty or missing.
+    /// Returns the size in bytes of the incomplete write that [`Store::open_to_read`] ignored, if there was one. The
+    /// size is 0 if the log's newest file is empty or missing.
     pub fn torn_bytes(&self) -> Option<usize> {
         self.shared.stopped_wal.get()?.1
     }
 
-    /// The mark comes first, so that the member abstains after another crash too.
+    /// Cuts the torn tail off the log, and keeps a copy of it. The store is marked as torn first, so that the member
+    /// stays out of elections even if it crashes again in between.
     pub(super) fn drop_tail(&self, tail: &TornTail, folder: &Path) -> Io<()> {
         self.set_torn()?;
         if tail.bytes.is_empty() {

@@ -1,4 +1,7 @@
-//! What a store remembers of its health, and whether its files belong together.
+//! The health information that a store persists across restarts, and the checks that its files are consistent.
+//!
+//! A *verdict* is a fault that permanently bars the store from Raft. A log is *torn* after an incomplete write was
+//! dropped from its end, until it is known to be complete again.
 
 use std::io;
 use std::sync::atomic::Ordering;
@@ -23,7 +26,8 @@ fn torn() -> Fault {
 }
 
 impl Store {
-    /// Reads what earlier processes have found.
+    /// Loads what earlier runs have persisted: the verdict, the torn mark, the time of a possible loss, and the
+    /// lineage.
     pub(super) fn recall(&self) -> Io<()> {
         let verdict = self.raw(VERDICT)?.and_then(|text| Fault::parse(&String::from_utf8_lossy(&text)));
         verdict.into_iter().chain(self.raw(TORN)?.map(|_| torn())).for_each(|fault| self.faults.found(fault));
@@ -44,14 +48,15 @@ impl Store {
             .map_or(Ok(()), Err)
     }
 
-    /// Keeps this store out of Raft for good. Nobody sees the fault before it is stored, so no crash takes it back.
+    /// Permanently bars this store from Raft, unless it is barred already. The verdict is persisted before it becomes
+    /// visible, so that a crash cannot undo it.
     pub(crate) async fn condemn(&self, health: Health, what: String) {
         let condemn = move |store: &Self| {
             let fault = Fault { health, what };
             let stored = store.write(Immediate, |write| {
                 let mut meta = write.open_table(META)?;
                 meta.insert(VERDICT, fault.to_string().as_bytes())?;
-                // Earlier releases know only this mark.
+                // Earlier releases do not read the verdict, but they do read the torn mark.
                 meta.insert(TORN, [].as_slice())?;
                 Ok(())
             });
@@ -74,7 +79,8 @@ impl Store {
         self.mark(TORN, true).map(|()| self.faults.found(torn()))
     }
 
-    /// Takes a commit that redb has dropped for a torn write. Blocks.
+    /// Marks the log as torn if redb rolled back its last commit when it was opened, because that commit may have been
+    /// acknowledged. Blocks.
     pub(crate) fn doubt_last_commit(&self) -> Result<(), StorageError> {
         if self.shared.went_back.swap(false, Ordering::Relaxed) && !self.holds_nothing().map_err(|e| self.failed(e))? {
             tracing::warn!("dropped an incomplete write at the end of the database");
@@ -83,7 +89,8 @@ impl Store {
         Ok(())
     }
 
-    /// The log has all acknowledged entries again that any member has. Returns false if that was known.
+    /// Clears the torn mark. Call it when the log again has every acknowledged entry that any member has. Returns false
+    /// if the log was not marked as torn.
     pub(crate) async fn mended(&self) -> bool {
         let was_torn = self.faults.forget(Health::Torn);
         if was_torn && let Err(error) = self.run(|store| store.mark(TORN, false)).await {
@@ -92,6 +99,7 @@ impl Store {
         was_torn
     }
 
+    /// Persists the current time as the last moment at which an acknowledged write may have been lost.
     pub(crate) async fn note_possible_loss(&self) -> Result<(), StorageError> {
         let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
         self.shared.possible_loss.store(now, Ordering::Relaxed);
@@ -106,7 +114,7 @@ impl Store {
         self.shared.lineage.lock().clone()
     }
 
-    /// The cluster of this store replaces these too. Blocks.
+    /// Adds `clusters` to the lineage, the persisted list of clusters that this store's cluster has replaced. Blocks.
     pub fn replaces(&self, clusters: &[ClusterId]) -> Result<(), StorageError> {
         // Only one transaction writes at a time, so no other call changes the lineage in between.
         let stored = self.write(Immediate, |write| {
@@ -123,7 +131,8 @@ impl Store {
         self.run(move |store| Ok(store.replaces(&clusters)?)).await.map_err(super::io_error)
     }
 
-    /// Lets a stand-in tell the other members what its closed store has.
+    /// Gives a placeholder store ([`Origin::StandIn`]) the data summary and lineage of the real store, which cannot be
+    /// used, so that the member can report them to the others.
     pub fn stand_in_for(&self, holdings: Holdings, lineage: Lineage) {
         *self.shared.lineage.lock() = lineage;
         *self.shared.holdings.lock() = Some(holdings);
@@ -134,7 +143,8 @@ impl Store {
         *self.shared.holdings.lock()
     }
 
-    /// Stores how far the log is synced, so that a loss before that does not pass as a torn write. Blocks.
+    /// Syncs the write-ahead log and persists its end offset, so that data lost before that offset is not mistaken for
+    /// a torn write. Blocks.
     pub(super) fn record_end(&self) -> Io<()> {
         let flushed = self.shared.queue.lock().flushed;
         let Some(end) = self.wal().map(|wal| wal.end(true)).transpose()? else { return Ok(()) };
@@ -148,13 +158,14 @@ impl Store {
         })
     }
 
-    /// The last call of a member that stops in order.
+    /// Flushes the log and records its end. It is the last call in a graceful shutdown.
     pub(crate) async fn close(&self) -> Result<(), StorageError> {
         self.flush().await?;
         self.run(Self::record_end).await.map_err(super::io_error)
     }
 
-    /// Notes a fault if vote, purge mark and log are of different times. Blocks.
+    /// Records a fault if the vote, the purge position and the log contradict each other, which means that one file is
+    /// damaged or older than the others. Blocks.
     pub(crate) fn compare_files(&self) -> Result<(), StorageError> {
         let compare = || -> Io<_> {
             let vote = self.get::<wire::Vote>(VOTE)?.unwrap_or_default().term;
@@ -174,9 +185,12 @@ impl Store {
         Ok(())
     }
 
-    /// Removes all entries if the state is ahead of them. A crash does that while a checkpoint is installed, or while
-    /// the others have committed what this disk still writes. But so does an older copy of the log, so it counts as torn.
-    /// The only voter applies nothing before its log has it.
+    /// Handles a log that ends before `applied`, the last entry in the state machine, by purging it and marking it as
+    /// torn.
+    ///
+    /// A crash can cause this while a checkpoint is installed, or after the others committed entries that this disk was
+    /// still writing. But so can an old copy of the log, hence the torn mark. For the only voter this fails with a
+    /// fault instead, because it applies no entry before its own log has it.
     pub(crate) fn catch_up_with(&self, applied: LogId, is_only_voter: bool) -> Result<(), StorageError> {
         let last = self.log_state().map_err(|e| self.failed(e))?.last_log_id.map(|last| last.index);
         match last.filter(|last| *last < applied.index) {

@@ -1,4 +1,4 @@
-//! Looks for damage that nothing has read yet.
+//! Scrubs the store's files, to find damage in data that normal operation has not read yet.
 
 use std::io::{self, ErrorKind};
 use std::panic::catch_unwind;
@@ -12,8 +12,8 @@ use super::{OpenError, Store, builder};
 use crate::log::uncached;
 
 impl Store {
-    /// Verifies the checksums of the database `file`, which redb does not do when it reads. The file must not be open.
-    /// A missing one is sound, unless its log is there.
+    /// Verifies the checksums of the database `file`, which redb does not do on normal reads. The file must not be
+    /// open. A missing or empty file passes, unless its write-ahead log exists.
     pub fn verify_file(file: &Path) -> Result<(), OpenError> {
         let path = file.display().to_string();
         let damaged = |what: &str| OpenError::Damaged { path: path.clone(), what: what.to_owned() };
@@ -22,27 +22,29 @@ impl Store {
             return if has_log { Err(damaged("the file is empty or missing, but its folder is not")) } else { Ok(()) };
         }
         let check = || builder().create_with_backend(Overlay::open(file)?)?.check_integrity();
-        // redb trusts what it reads.
+        // redb does not validate what it reads, so it can panic on a damaged file.
         let checked = catch_unwind(check).map_err(|_| damaged("it is no database"))?;
         checked.map(drop).map_err(|error| OpenError::Database { path, source: Box::new(error.into()) })
     }
 
-    /// Whether the folder of the log has never had an entry, as after an interrupted raise of the format.
+    /// Whether the store `file` has a write-ahead log that has never held an entry. An interrupted upgrade of the
+    /// storage format leaves such a log.
     pub fn has_unused_log(file: &Path) -> bool {
         let folder = Self::log_folder(file);
         let is_empty = || StoppedWal::read(&folder, 0).and_then(|wal| wal.first_in(0..u64::MAX));
         list(&folder).is_ok_and(|(files, _)| files.iter().all(|file| file.start == 0)) && matches!(is_empty(), Ok(None))
     }
 
-    /// Verifies the files of the write-ahead log, and notes damage. Blocks. `read` gets the size of each file, and
-    /// returns whether to go on.
+    /// Verifies the files of the write-ahead log, and records any damage as a fault. Blocks. After each file, `read` is
+    /// called with its size in bytes, and returns whether to continue.
     pub fn verify_log(&self, read: &mut dyn FnMut(usize) -> bool) {
         let Some((folder, wal)) = self.shared.folder.as_ref().zip(self.wal()) else { return };
         match wal.end(false).and_then(|end| verify(folder, end, read)) {
             // A file was purged meanwhile.
             Err(error) if error.kind() == ErrorKind::NotFound && folder.exists() => {}
             Err(error) => {
-                // Otherwise the next start could take the damage for a torn write. That is all that a failure costs.
+                // Record the log's end, so that the next start does not mistake the damage for a torn write. This is
+                // best effort.
                 drop(self.record_end());
                 self.faults.note(&error);
             }
@@ -51,7 +53,8 @@ impl Store {
     }
 }
 
-/// All bytes before `end` were written.
+/// Verifies the log up to the byte offset `end`. Everything before it has been written, so even an incomplete record
+/// counts as damage.
 fn verify(folder: &Path, end: u64, read: &mut dyn FnMut(usize) -> bool) -> io::Result<()> {
     let (files, _) = list(folder)?;
     let mut reached = files.first().ok_or_else(|| damaged("the files of the log are empty or missing"))?.start;

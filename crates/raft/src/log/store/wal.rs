@@ -1,7 +1,10 @@
-//! The log of format 2: a write-ahead log in a folder, by the crate `raft-log`.
+//! The write-ahead log in which storage format 2 keeps Raft's entries: a folder of files, managed by the crate
+//! `raft-log`.
 //!
-//! It knows its rows only by index. `raft-log` may drop a row from memory if its id is not above the last id of a
-//! closed file, and cannot read it from the open file. So an id begins with the number of truncations before it.
+//! A *row* is one encoded entry, and is looked up by its index. The id that `raft-log` gets for it is the pair of the
+//! number of truncations so far and the index, so that ids keep growing after a truncation. That is needed because
+//! `raft-log` may evict a row from memory if its id is not above the last id of a closed file, and cannot read the row
+//! back from the open file.
 
 use std::fs::{self, File};
 use std::io;
@@ -19,16 +22,17 @@ use raft_log::{Callback, Config, RaftLog};
 use crate::transport::codec;
 use crate::types::{Entry, LogId};
 
-/// Size of a file. The rows of the last one are also in memory.
+/// Size at which a file of the log is closed and the next one begins. The rows of the open file are also kept in
+/// memory.
 pub const FILE_BYTES: usize = 8 << 20;
 const READ_BUFFER: usize = 256 << 10;
-/// A row needs less than so many bytes beside its content.
+/// Upper bound on the bytes that a row takes in the file in addition to its content.
 const ROW_OVERHEAD: usize = 64;
 
 /// Index and content of an entry.
 pub type Row = (u64, Vec<u8>);
 
-/// Is called when rows are on the disk.
+/// A callback that gets the result of writing rows to the disk.
 pub struct Flushed(pub Box<dyn FnOnce(io::Result<()>) + Send>);
 
 impl Callback for Flushed {
@@ -41,10 +45,10 @@ impl Callback for Flushed {
 pub struct Rows;
 
 impl raft_log::Types for Rows {
-    /// Truncations and index.
+    /// The number of truncations before the row was written, and the row's index.
     type LogId = (u64, u64);
     type LogPayload = Vec<u8>;
-    /// Truncations.
+    /// The number of truncations so far. It is persisted as the vote of `raft-log`, since Raft's real vote is in redb.
     type Vote = u64;
     type Callback = Flushed;
     type UserData = ();
@@ -58,12 +62,12 @@ impl raft_log::Types for Rows {
     }
 }
 
-/// All calls but [`Wal::try_append`] may wait for the disk.
+/// An open write-ahead log. All methods except [`Wal::try_append`] may block on the disk.
 pub struct Wal(Mutex<Files>);
 
 struct Files {
     log: RaftLog<Rows>,
-    /// The last file takes at least so many more bytes.
+    /// Lower bound on the bytes that still fit into the open file.
     room: usize,
 }
 
@@ -86,7 +90,7 @@ impl Wal {
         Ok(folder.try_exists()? && fs::read_dir(folder)?.flatten().any(is_log))
     }
 
-    /// Fails at any broken record, so a torn tail must be dropped before.
+    /// Opens the log. Fails at any unreadable record, so the caller must first remove an incomplete write from the end.
     pub fn open(folder: &Path) -> io::Result<Self> {
         let mut config = Config::new(folder.to_str().ok_or_else(|| io::Error::other("the path is not UTF-8"))?);
         config.log_cache_max_items = Some(0);
@@ -95,12 +99,13 @@ impl Wal {
         config.wal.truncate_incomplete_record = Some(false);
         config.wal.flush_batch_wait = Some(Duration::ZERO);
         let mut files = Files { log: RaftLog::open(Arc::new(config))?, room: 0 };
-        // The last process may have written rows without a sync.
+        // The previous run may have written rows without syncing them.
         files.sync()?;
         Ok(Self(Mutex::new(files)))
     }
 
-    /// Like [`Wal::append`], if that needs neither a new file nor to wait for a reader. Otherwise returns its arguments.
+    /// A non-blocking [`Wal::append`]. Returns the arguments as `Err` if the append might need a new file, or the log
+    /// is locked by a reader.
     pub fn try_append(&self, rows: Vec<Row>, flushed: Flushed) -> Result<io::Result<()>, (Vec<Row>, Flushed)> {
         let bytes: usize = rows.iter().map(|(_, row)| row.len() + ROW_OVERHEAD).sum();
         let Some(mut files) = self.0.try_lock().filter(|files| bytes < files.room) else { return Err((rows, flushed)) };
@@ -108,7 +113,7 @@ impl Wal {
         Ok(files.append(rows, flushed))
     }
 
-    /// Gives the rows to the thread that writes.
+    /// Queues the rows for the writer thread of `raft-log`, which calls `flushed` once they are synced.
     pub fn append(&self, rows: Vec<Row>, flushed: Flushed) -> io::Result<()> {
         let mut files = self.0.lock();
         files.append(rows, flushed)?;
@@ -131,12 +136,13 @@ impl Wal {
         last.map_or(Ok(None), |(_, index)| self.first_in(index..index + 1))
     }
 
-    /// The last row that was removed from the beginning.
+    /// Returns the index of the last purged row.
     pub fn purged(&self) -> Option<u64> {
         self.0.lock().log.log_state().purged().map(|(_, index)| *index)
     }
 
-    /// Bytes of all files, also of removed ones. Returns when they are written, and synced if that is asked for.
+    /// Returns the byte offset of the log's end, counted across all files, including purged ones. Waits until
+    /// everything before it is written, and also synced if `syncs` is set.
     pub fn end(&self, syncs: bool) -> io::Result<u64> {
         let mut files = self.0.lock();
         let (end, written) = (files.log.stat().open_chunk.global_end, files.begin_flush(syncs)?);
@@ -144,7 +150,7 @@ impl Wal {
         written.recv().map_err(io::Error::other)?.map(|()| end)
     }
 
-    /// The last index and the size of each file.
+    /// Returns the last index and the size in bytes of each file.
     pub fn sizes(&self) -> Vec<(u64, u64)> {
         let stat = self.0.lock().log.stat();
         let files = stat.closed_chunks.iter().chain([&stat.open_chunk]);
@@ -214,7 +220,7 @@ impl Files {
 pub(super) struct Logged {
     #[prost(message, optional, tag = "1")]
     pub(super) entry: Option<wire::Entry>,
-    /// The commit index when the entry was appended, as far as the log was synced.
+    /// The commit index when the entry was appended, capped at the last entry that had been synced.
     #[prost(message, optional, tag = "2")]
     pub(super) committed: Option<wire::LogId>,
 }
@@ -225,12 +231,13 @@ pub(super) fn rows(entries: &[Entry], committed: Option<LogId>) -> Vec<Row> {
     entries.iter().map(|entry| (entry.log_id.index, row(entry))).collect()
 }
 
-/// The commit index in a row. This member had these entries on its disk before.
+/// Returns the commit index stored in a row. The entries up to it had been synced before the row was written.
 pub(super) fn committed_in(row: &[u8]) -> Option<u64> {
     Some(Logged::decode(row).ok()?.committed?.index)
 }
 
-/// Bytes of the entry with which a row begins, if they agree with the `length` of the row. The row may be incomplete.
+/// Returns the encoded size of the entry at the start of a row, which may be incomplete. Returns `None` unless that
+/// size is consistent with `length`, the content length that the row's header claims.
 pub(super) fn entry_bytes(row: &[u8], length: usize) -> Option<usize> {
     const ENTRY_TAG: u8 = 0x0a;
     const MAX_AFTER_ENTRY: usize = 40;

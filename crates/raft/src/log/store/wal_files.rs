@@ -1,4 +1,6 @@
-//! Reads the files of a write-ahead log without opening it, which would change them.
+//! Parses the files of a write-ahead log directly, because opening the log with `raft-log` would modify them.
+//!
+//! A file is a sequence of `raft-log` records. A *row* is a record that holds one Raft entry.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -18,13 +20,14 @@ use crate::core::IntactRow;
 pub type WalRecord = RaftLogRecord<Rows>;
 
 pub struct WalFile {
-    /// Bytes of all earlier files, also of removed ones.
+    /// Byte offset of this file in the whole log, counting purged files too.
     pub start: u64,
     is_empty: bool,
     pub path: PathBuf,
 }
 
-/// The files in their order, and whether empty ones follow. A file is created before the one before it is synced.
+/// Returns the non-empty files in log order, and whether empty files follow them. A crash can leave those, because a
+/// new file is created before the previous one is synced. An empty file anywhere else is an error.
 pub fn list(folder: &Path) -> io::Result<(Vec<WalFile>, bool)> {
     let mut files = list_all(folder)?;
     let empty = files.split_off(files.iter().rposition(|file| !file.is_empty).map_or(0, |last| last + 1));
@@ -78,7 +81,8 @@ impl WalFile {
         }
     }
 
-    /// Fails if the file, which has this content, has lost its beginning. That repeats the state of the log.
+    /// Fails if `content`, the bytes of this file, has lost its beginning. Each file must start with a checkpoint
+    /// record, which repeats the state of the log.
     pub fn check_beginning(&self, content: &[u8]) -> io::Result<()> {
         match record_at(content, 0) {
             Ok((WALRecord::Action(_), _)) => Err(damaged(format!("the beginning of {} is missing", self.name()))),
@@ -91,18 +95,18 @@ impl WalFile {
     }
 }
 
-/// The log of a member that does not run.
+/// A read-only view of the write-ahead log of a member that is not running.
 #[derive(Default)]
 pub struct StoppedWal {
-    /// Where the files of a damaged log end.
+    /// Byte offset at which the last readable file ends. Only `read_remains` sets it.
     pub end: u64,
     files: Mutex<Vec<File>>,
-    /// Number of the file and place in it, by index.
+    /// For each log index, the position of its file in `files`, and the row's byte range in that file.
     rows: BTreeMap<u64, (usize, Range<usize>)>,
 }
 
 impl StoppedWal {
-    /// Verifies all records, except in the last `torn` bytes.
+    /// Reads and verifies all records, ignoring the last `torn` bytes of the newest file.
     pub fn read(folder: &Path, torn: usize) -> io::Result<Self> {
         let (files, mut wal, mut expected) = (list(folder)?.0, Self::default(), None);
         for (number, file) in files.iter().enumerate() {
@@ -120,11 +124,12 @@ impl StoppedWal {
         Ok(wal)
     }
 
-    /// Takes all records that can be read. Also returns where the others are.
+    /// Reads a damaged log, skipping unreadable records. Also returns errors that describe unreadable files and file
+    /// ends.
     pub fn read_remains(folder: &Path) -> io::Result<(Self, Vec<io::Error>)> {
         let (mut wal, mut faults) = (Self::default(), Vec::new());
         let files = list_all(folder)?;
-        // A full file has a successor.
+        // A full file is always followed by another one, so the newest file must be partly filled.
         let is_last = |file: &WalFile| file.path.metadata().is_ok_and(|it| (1..FILE_BYTES as u64).contains(&it.len()));
         if !files.last().is_some_and(is_last) {
             faults.push(damaged("the end of the log, because its newest file is empty or missing"));
@@ -142,7 +147,7 @@ impl StoppedWal {
                     offset = end;
                 } else {
                     let next = rows_after(&bytes, offset).first().map(|row| row.offset);
-                    // Other gaps show in the indexes of the rows.
+                    // A gap before an intact row needs no error, because it shows as missing indexes.
                     faults.extend(next.is_none().then(|| damaged(format!("{} from byte {offset} on", file.name()))));
                     offset = next.unwrap_or(bytes.len());
                 }
@@ -177,7 +182,8 @@ impl StoppedWal {
 pub(super) const ROW_TYPE: [u8; 4] = 1_u32.to_be_bytes();
 pub(super) const ID_BYTES: usize = 16;
 pub(super) const ROW_HEADER: usize = 24;
-/// The search for intact rows ends when it has read the file so often. Only content made of row headers gets there.
+/// The search for intact rows gives up after reading this multiple of the file's size. Only user data that consists of
+/// row headers can reach the limit.
 const MAX_PASSES: usize = 16;
 
 /// The intact rows after the broken record at `offset`.
@@ -185,7 +191,7 @@ pub fn rows_after(file: &[u8], offset: usize) -> Vec<IntactRow> {
     rows_from(file, offset + least_size(&file[offset..]))
 }
 
-/// Tries each byte from `offset` on as the beginning of a row.
+/// Scans for intact rows by trying each byte from `offset` on as the start of a row.
 pub(super) fn rows_from(file: &[u8], mut offset: usize) -> Vec<IntactRow> {
     let (mut rows, mut read) = (Vec::new(), 0);
     while offset < file.len() && read < MAX_PASSES * file.len() {
@@ -210,7 +216,8 @@ fn claimed_length(bytes: &[u8]) -> Option<usize> {
     Some(u32::from_be_bytes(*length) as usize)
 }
 
-/// How many bytes certainly belong to this broken record. Rows among them would be data of a user.
+/// Returns how many bytes certainly belong to this broken record. The search for rows skips them, because anything in
+/// there that looks like a row is user data.
 fn least_size(record: &[u8]) -> usize {
     let entry = claimed_length(record).and_then(|length| entry_bytes(&record[ROW_HEADER..], length));
     entry.map_or(1, |bytes| ROW_HEADER + bytes)

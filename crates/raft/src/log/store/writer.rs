@@ -1,7 +1,7 @@
-//! Writes the log beside Raft's core, which so keeps sending heartbeats while a disk is slow.
+//! Writes the log in a background task, so that openraft's main loop keeps sending heartbeats while the disk is slow.
 //!
-//! One batch is under way at a time, and the next has all that came meanwhile. So a slow disk needs fewer syncs, and
-//! a crash can tear only the last batch.
+//! This is group commit: one batch is in flight at a time, and the next one collects everything that arrives meanwhile.
+//! So a slow disk needs fewer syncs, and a crash can leave only the last batch incomplete.
 
 use std::time::Duration;
 use std::{io, mem};
@@ -17,12 +17,13 @@ use super::{Io, Medium, Store};
 use crate::async_runtime::Runtime;
 use crate::types::{Entry, LogId, StorageError, Work};
 
-/// A disk that needs longer for one write hangs.
+/// The disk counts as hanging while a single write has been in flight for longer than this.
 const HANGS_AFTER: Duration = Duration::from_secs(5);
-/// Bytes of waiting entries above which a leader proposes no more. Its followers may be much faster than its disk.
+/// Backpressure limit: a leader delays new proposals while more than this many bytes are queued for its disk. Commits
+/// alone would not slow it down, because its followers may be much faster than that disk.
 const MAX_WAITING: usize = 8 << 20;
 
-/// A callback, and what it is called with.
+/// Returns a flush callback, and a future that resolves to the result that the callback gets.
 fn signal() -> (Flushed, impl Future<Output = io::Result<()>>) {
     let (tell, result) = oneshot::channel();
     let result = async { result.await.map_err(|_| io::Error::other("the log's writer has failed"))? };
@@ -30,7 +31,8 @@ fn signal() -> (Flushed, impl Future<Output = io::Result<()>>) {
 }
 
 impl Store {
-    /// The entries can be read at once.
+    /// Queues the entries for writing, and calls `callback` once they are synced. They are readable from memory
+    /// immediately.
     pub(super) async fn begin_append(&self, entries: Vec<Entry>, callback: Flushed) {
         self.shared.tail.lock().append(&entries);
         let add = |batch: &mut Batch| {
@@ -49,7 +51,7 @@ impl Store {
         self.submit(add).await;
     }
 
-    /// Returns when all that was begun is on the disk.
+    /// Waits until all queued appends and purges are on the disk.
     pub(crate) async fn flush(&self) -> Result<(), StorageError> {
         let (callback, flushed) = signal();
         {
@@ -62,15 +64,16 @@ impl Store {
         flushed.await
     }
 
-    /// Waits while too much waits for the disk.
+    /// Applies backpressure: if more than `MAX_WAITING` bytes are queued, waits until they are written.
     pub(crate) async fn keep_pace(&self) {
         if self.shared.queue.lock().next.as_ref().is_some_and(|batch| batch.bytes > MAX_WAITING) {
-            // Raft hears of a failure too, and stops.
+            // The error can be ignored here, because openraft gets it too, and stops.
             drop(self.flush().await);
         }
     }
 
-    /// A member whose disk hangs neither leads nor follows, as if Raft's core waited for it.
+    /// Whether the write in flight has taken longer than `HANGS_AFTER`. The member then neither leads nor follows, as
+    /// if openraft itself were blocked on the disk.
     pub(crate) fn hangs(&self) -> bool {
         self.shared.queue.lock().busy_since.is_some_and(|since| since.elapsed() > HANGS_AFTER)
     }
@@ -88,7 +91,7 @@ impl Store {
         if matches!(self.medium, Medium::Memory) {
             writer.await;
         } else {
-            // It ends with the queue, and reports through the callbacks.
+            // The task is detached. It exits when the queue is empty, and reports results through the callbacks.
             drop(Runtime::spawn(writer));
         }
     }
@@ -116,7 +119,7 @@ impl Store {
         }
         let (Some(first), Some(last)) = (entries.first(), entries.last()) else { return Ok(()) };
         let (first, last, began) = (first.log_id.index, last.log_id, std::time::Instant::now());
-        // The stored commit index also tells what was synced before.
+        // Store no commit index beyond the synced entries, because crash recovery takes it as proof of what was synced.
         let committed =
             self.committed().and_then(|id| if id.index < first { Some(id) } else { self.shared.queue.lock().flushed });
         match self.wal() {
