@@ -24,9 +24,11 @@ pub use server::{limit_socket_buffers, serve_http};
 /// Length of the listen queue. The sidecars of a whole cluster may connect within milliseconds; one that finds the
 /// queue full is reset or retries after a second. The kernel limits this to `net.core.somaxconn`.
 const BACKLOG: u32 = 4096;
-/// Query of readiness probes. Liveness probes lack it, because a restart would end working connections.
+/// Query parameter of `/healthz` that also checks that the certificate has not expired. Readiness probes set it.
+/// Liveness probes do not, because a restart would end connections that still work.
 const CERTIFICATE: &str = "certificate";
-/// Further query of the readiness probes of Raft members.
+/// Query parameter of `/healthz` that adds the check from [`Health::member`]. The readiness probes of Raft members set
+/// it.
 const MEMBER: &str = "member";
 
 /// The listener could not be opened.
@@ -39,7 +41,8 @@ pub struct ListenError {
     source: io::Error,
 }
 
-/// An empty `address`, `0.0.0.0` and `::` mean all addresses, IPv6 and IPv4 where both exist, as in Go.
+/// Opens a TCP listener. As in Go, an empty `address`, `0.0.0.0` and `::` all mean every address, both IPv6 and IPv4
+/// where available.
 pub async fn listen(address: &str, port: u16) -> Result<TcpListener, ListenError> {
     let host = address.trim_matches(['[', ']']);
     let fail = |source| ListenError { address: host_port(host, port), source };
@@ -83,9 +86,10 @@ fn open(address: SocketAddr) -> io::Result<TcpListener> {
     socket.listen(BACKLOG)
 }
 
-/// Serves `/healthz` (200 if every target is ready, otherwise 503, without a body) and the routes of `more` until
-/// `stop`. With the query `certificate` it is also 503 if the certificate has expired, and with `member` as
-/// [`Health::member`] says.
+/// Serves `/healthz` and the routes of `more` until `stop` is cancelled.
+///
+/// `/healthz` has no body. It returns 200 if every health target is ready, and 503 otherwise. With `?certificate` it
+/// also returns 503 if the certificate has expired, and with `?member` if the check from [`Health::member`] fails.
 pub async fn serve_health(
     listener: TcpListener,
     health: Health,
@@ -126,7 +130,8 @@ pub async fn serve_metrics(
     serve_metrics_beside(listener, registry, Router::new(), stop).await
 }
 
-/// Like [`serve_metrics`], except on the paths of `routes`, which are [`paced`] apart from the metrics.
+/// Like [`serve_metrics`], but also serves `routes` on their paths. They are throttled by [`paced`], independently of
+/// the metrics.
 pub async fn serve_metrics_beside(
     listener: TcpListener,
     registry: Arc<Registry>,

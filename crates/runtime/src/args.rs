@@ -103,7 +103,7 @@ pub struct KubeArgs {
     pub kubeconfig: String,
 }
 
-/// Parses the command line of `component`, in lower case as in `sentry`.
+/// Parses the command line of the process. `component` is the service's name in lower case, such as `sentry`.
 ///
 /// Exits with code 0 after `--help` and `--version`, and with code 2 after an invalid flag, as Go's flag package
 /// does.

@@ -1,11 +1,11 @@
-//! Growing pauses after failures.
+//! Exponential backoff after failures.
 //!
-//! The pause follows from the number of failures alone. So a work queue stores one number for each object, where the
-//! crate `backon` would need an iterator with its own settings and random numbers.
+//! The delay depends only on the number of failures. So a work queue needs just one counter per object, whereas the
+//! crate `backon` would need an iterator with its own settings and random state.
 
 use std::time::Duration;
 
-/// Pauses that double with each failure in a row. Pure: callers add the random part.
+/// A delay that doubles with each consecutive failure. It is deterministic, so callers add their own jitter.
 #[derive(Debug, Clone, Copy)]
 pub struct Backoff {
     /// Pause after the first failure.

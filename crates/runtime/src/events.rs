@@ -1,4 +1,4 @@
-//! Kubernetes Events of a service.
+//! Publishes a service's Kubernetes Events, with deduplication and rate limits.
 //!
 //! [`Events::report`] never waits: it checks the limits and queues the Event. The task [`Recorder`] sends it. An
 //! Event may be lost. Replicas give the same Event the same name, so the API server stores it once.
@@ -33,11 +33,11 @@ use limits::{Admitted, SentEvents};
 use report::cut;
 pub use report::{Report, Severity, hash};
 
-/// Queued Events. One namespace cannot fill the queue.
+/// Capacity of the queue of Events. It is far above the limit per namespace, so one namespace cannot fill it.
 const QUEUE: usize = 1024;
-/// Limit of one API call, and at shutdown of all queued Events together.
+/// Timeout of one API call. At shutdown it also bounds the total time for sending all queued Events.
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
-/// The API server's limit for a message.
+/// The API server's limit on the length of an Event's message, in bytes.
 const MAX_MESSAGE: usize = 1024;
 
 /// Queues Events. Clones share the queue and the limits.
@@ -60,7 +60,8 @@ impl fmt::Debug for Events {
 }
 
 impl Events {
-    /// `service`: as in `dapr-<service>`. Without a client all Events are dropped.
+    /// Creates the handle that queues Events, and the task that sends them. `service` is the name in `dapr-<service>`,
+    /// such as `sentry`. Without a client, all Events are dropped.
     pub fn new(client: Option<Client>, service: &'static str) -> (Self, Recorder) {
         let (queue, queued) = mpsc::channel(QUEUE);
         let shared = Arc::new(Shared::default());
@@ -73,7 +74,7 @@ impl Events {
         Self::new(None, "nowhere").0
     }
 
-    /// Registers `<prefix>_kubernetes_events_unsent_total`. Repetitions do not count.
+    /// Registers the counter `<prefix>_kubernetes_events_unsent_total`. Suppressed duplicates do not count as unsent.
     pub fn register(&self, registry: &mut Registry, prefix: &str) {
         let name = format!("{prefix}_kubernetes_events_unsent");
         registry.register(name, "Kubernetes Events that were not sent", self.shared.unsent.clone());
@@ -132,7 +133,7 @@ impl fmt::Debug for Recorder {
 }
 
 impl Recorder {
-    /// After `stop`, sends what is still queued.
+    /// Sends queued Events until `stop` is cancelled, and then spends up to 3 s on those that are still queued.
     pub async fn run(mut self, stop: CancellationToken) -> Result<(), BoxError> {
         let Some(client) = self.client.take() else {
             stop.cancelled().await;
@@ -211,7 +212,8 @@ impl Recorder {
     }
 }
 
-/// Whether permission is missing. A namespace that is being deleted also answers 403.
+/// Whether the API server refused for lack of permission. A 403 that is caused by a terminating namespace does not
+/// count.
 fn is_missing_right(status: &Status) -> bool {
     let mut causes = status.details.iter().flat_map(|details| &details.causes);
     status.code == 403 && causes.all(|cause| cause.reason != "NamespaceTerminating")

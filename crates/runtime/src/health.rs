@@ -3,8 +3,8 @@
 //! Each part of the service holds a [`Target`]. Dropping it means "not ready", so a part that has ended is never
 //! reported as ready.
 //!
-//! An expired certificate is no target: clients cannot connect, but those that are connected are still served, and a
-//! restart would not help.
+//! The certificate's expiry is checked separately, and is not a target. New clients cannot connect after it, but
+//! connected ones are still served, and a restart would not help.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -32,7 +32,7 @@ pub struct Target {
 }
 
 impl Health {
-    /// Without targets the service is ready.
+    /// Creates a health state without targets, which counts as ready.
     pub fn new() -> Self {
         Self::default()
     }
@@ -53,19 +53,19 @@ impl Health {
         self.targets.lock().iter().filter(|(_, ready)| !**ready).map(|(name, _)| *name).collect()
     }
 
-    /// `not_after` returns the last valid second of the certificate that clients see, in Unix time. It is called at
-    /// each probe and each scrape.
+    /// Registers the source of the certificate's expiry time. `not_after` returns the last valid second of the
+    /// certificate that clients see, in Unix time. It is called on each readiness probe and each metrics scrape.
     pub fn certificate(&self, not_after: impl Fn() -> Option<i64> + Send + Sync + 'static) {
         let _first = self.certificate.set(Box::new(not_after));
     }
 
-    /// For a member of a Raft cluster. `is_ready` says whether another member may be stopped, and is called at each
-    /// readiness probe.
+    /// Registers the extra readiness check of a Raft member. `is_ready` is called on each readiness probe, and returns
+    /// whether a rolling update may go on to stop the next member.
     pub fn member(&self, is_ready: impl Fn() -> bool + Send + Sync + 'static) {
         let _first = self.member.set(Box::new(is_ready));
     }
 
-    /// True for a service that is no member of a cluster.
+    /// Runs the check from [`Health::member`]. Returns true if none is registered.
     pub(crate) fn is_ready_as_member(&self) -> bool {
         self.member.get().is_none_or(|is_ready| is_ready())
     }

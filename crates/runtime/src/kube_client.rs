@@ -35,14 +35,15 @@ pub enum KubeConfigError {
     Client(#[source] Box<kube::Error>),
 }
 
-/// A connection without any data for this long counts as dead. A quiet watch lasts up to 290 s.
+/// Read timeout, after which a connection counts as dead. It must exceed the 290 s that a watch without events can
+/// last.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(310);
 
-/// Uses `--kubeconfig`, `$KUBECONFIG`, the pod's service account or `~/.kube/config`, in this order. Makes no
-/// request. The client itself retries after 429, 503 and 504, up to 15 times.
+/// Creates a client from `--kubeconfig`, `$KUBECONFIG`, the pod's service account or `~/.kube/config`, in this order,
+/// without making a request. The client retries after 429, 503 and 504, up to 15 times.
 ///
-/// `service`, as in `sentry`, names the client in the audit log of the API server, and as the manager of the fields
-/// that it writes: `dapr-sentry`.
+/// `service` determines the user agent: `sentry` becomes `dapr-sentry`. The API server shows that name in its audit
+/// log, and as the field manager of what the client writes.
 pub async fn kube_client(args: &KubeArgs, service: &str) -> Result<Client, KubeConfigError> {
     client(config(args, service).await?)
 }
@@ -78,8 +79,9 @@ type Transport = BoxService<Request<Body>, Response<Box<DynBody>>, BoxError>;
 fn builder(mut config: Config) -> Result<ClientBuilder<Transport>, KubeConfigError> {
     config.read_timeout = Some(SILENCE_TIMEOUT);
     config.reset_reader_on_write = true;
-    // With a kubeconfig, `kube` takes `HTTPS_PROXY` as its proxy. Its features for proxies compare `NO_PROXY` with the
-    // proxy instead of the API server, and without them it refuses to build a client. The URL may contain a password.
+    // Always connect directly. With a kubeconfig, `kube` uses `HTTPS_PROXY`, but its proxy features match `NO_PROXY`
+    // against the proxy instead of the API server, and without those features it refuses to build a client. The proxy's
+    // URL is not logged, because it may contain a password.
     if config.proxy_url.take().is_some() {
         tracing::info!("connecting to the API server directly, without the proxy of HTTPS_PROXY or the kubeconfig");
     }

@@ -1,5 +1,5 @@
-//! Leader election over a `coordination.k8s.io/v1` Lease, with client-go's rules. During an upgrade replicas of
-//! this control plane and of upstream's thus elect one leader between them.
+//! Leader election over a `coordination.k8s.io/v1` Lease. It follows client-go's rules, so that during an upgrade the
+//! replicas of this control plane and upstream's elect a single leader between them.
 //!
 //! A leader that could not renew the Lease within the renew deadline gives up before others may take over.
 
@@ -18,11 +18,11 @@ use tokio_util::sync::CancellationToken;
 
 use crate::BoxError;
 
-/// Validity of a renewal. client-go's default.
+/// How long the Lease stays valid after a renewal. This is client-go's default.
 pub const LEASE_DURATION: Duration = Duration::from_secs(15);
-/// How long a leader may fail to renew the Lease. client-go's default.
+/// A leader steps down if it could not renew the Lease for this long. This is client-go's default.
 pub const RENEW_DEADLINE: Duration = Duration::from_secs(10);
-/// Pause between two attempts. client-go's default.
+/// Interval between attempts to acquire or renew the Lease, before jitter. This is client-go's default.
 pub const RETRY_PERIOD: Duration = Duration::from_secs(2);
 
 /// A candidate for a Lease.
@@ -44,7 +44,8 @@ enum Decision {
     Wait,
 }
 
-/// `unchanged_for`: how long this candidate has seen the Lease unchanged. Clocks of other machines do not matter.
+/// Decides what the candidate `identity` does with the Lease. Expiry is judged by `unchanged_for`, the time for which
+/// this candidate has seen the Lease unchanged, so the clocks of other machines do not matter.
 fn decide(identity: &str, holder: Option<&str>, unchanged_for: Duration, duration: Duration) -> Decision {
     match holder {
         Some(holder) if holder == identity => Decision::Renew,
@@ -61,7 +62,8 @@ struct Observed {
 }
 
 impl LeaderElector {
-    /// `identity` must be unique for each process. The returned channel is `true` while this candidate is the leader.
+    /// Creates a candidate for the Lease `name`. `identity` must be unique to this process. The returned channel is
+    /// `true` while this candidate is the leader.
     pub fn new(client: Client, namespace: &str, name: &str, identity: &str) -> (Self, watch::Receiver<bool>) {
         let (leading, leading_rx) = watch::channel(false);
         let lease = Self {
@@ -104,7 +106,7 @@ impl LeaderElector {
         Ok(())
     }
 
-    /// Waits for `wait`. Gives leadership up if the last renewal becomes too old meanwhile.
+    /// Awaits `wait`, and steps down if the renew deadline, counted from `renewed`, passes in the meantime.
     async fn held_since<T>(&self, renewed: Instant, wait: impl Future<Output = T>) -> T {
         let mut wait = pin!(wait);
         tokio::select! {
@@ -147,7 +149,7 @@ impl LeaderElector {
         self.replace(&object).await
     }
 
-    /// `Ok(false)` if another candidate was faster.
+    /// Writes the Lease back. Returns `Ok(false)` on a conflict, which means that another candidate wrote it first.
     async fn replace(&self, object: &Lease) -> Result<bool, kube::Error> {
         match self.api.replace(&self.name, &PostParams::default(), object).await {
             Ok(_) => Ok(true),
@@ -176,7 +178,8 @@ impl LeaderElector {
         }
     }
 
-    /// Makes the next candidate take over at once.
+    /// Releases the Lease if this candidate holds it, so that another one can take over without waiting for it to
+    /// expire.
     async fn release(&self) {
         if !*self.leading.borrow() {
             return;

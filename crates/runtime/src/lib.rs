@@ -1,5 +1,5 @@
-//! What all services share as processes: flags, logs, health, metrics, tasks, shutdown and access to the API
-//! server.
+//! The process infrastructure that all services share: flags, logs, health, metrics, tasks, shutdown and access to the
+//! Kubernetes API server.
 //!
 //! A service's `main.rs` parses flags ([`args::parse`]), starts logging ([`logging::init`]) and calls [`block_on`].
 //! Its `lib.rs` fills a [`TaskSet`] and waits in [`TaskSet::until_shutdown`].
@@ -57,14 +57,15 @@ pub use kube_client::{KubeConfigError, kube_client, kube_client_with_observer, k
 pub use tasks::{BoxError, TaskError, TaskSet, block_on, raise_open_file_limit};
 pub use tokio_util::sync::CancellationToken;
 
-/// Time in which a change of a Service reaches kube-proxy. No pod can see when it has. A sidecar that is sent to a pod
-/// that has just ended waits 20 s, so a pod that must stop keeps its streams for this long.
+/// Time allowed for a change of a Service to reach kube-proxy, which a pod cannot observe. A stopping pod keeps its
+/// streams open for this long, because a sidecar that reconnects and is routed to a pod that has just ended waits 20 s.
 pub const PROXY_DELAY: std::time::Duration = std::time::Duration::from_secs(3);
 
 /// Version of this control plane, which is that of the Dapr runtime that it belongs to.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// The text of an error and of all its causes. Some errors end with the text of their cause, which is not repeated.
+/// Formats an error and all its causes, separated by colons. A cause is skipped if the text so far already ends with
+/// it.
 pub fn error_chain(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut source = error.source();
@@ -79,7 +80,7 @@ pub fn error_chain(error: &dyn std::error::Error) -> String {
     text
 }
 
-/// Name of this machine, which in a pod is that of the pod. Empty if the kernel does not tell it.
+/// Returns the hostname, which in Kubernetes is the pod's name. Empty if it cannot be read from `/proc`.
 pub fn hostname() -> String {
     let name = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
     name.trim().to_owned()
@@ -92,17 +93,17 @@ pub fn hostname() -> String {
 )]
 pub struct RunsAsRoot;
 
-/// `is_allowed`: whether the environment allows root.
+/// Fails if the process runs as root, unless `is_allowed` says that the environment permits it.
 pub fn refuse_root(is_allowed: bool) -> Result<(), RunsAsRoot> {
     if is_root() && !is_allowed { Err(RunsAsRoot) } else { Ok(()) }
 }
 
-/// False if the kernel does not tell the user.
+/// Whether the effective user is root. False if the user cannot be read from `/proc`.
 pub fn is_root() -> bool {
     effective_user() == Some(0)
 }
 
-/// Effective user id; `None` if the kernel does not tell it.
+/// Returns the effective user id, or `None` if it cannot be read from `/proc`.
 fn effective_user() -> Option<u32> {
     let status = std::fs::read_to_string("/proc/self/status").ok()?;
     let line = status.lines().find_map(|line| line.strip_prefix("Uid:"))?;

@@ -1,8 +1,9 @@
 //! Log lines in upstream's two formats: logrus' `key="value"` text, and one JSON object per line.
 //!
-//! Every line has the fields `time`, `level`, `msg`, `scope`, `type` (always `log`),
-//! `instance` (host name) and `ver`, then the fields of the event and its spans. The scope is the event's target if
-//! that begins with `dapr.`, otherwise that of the process. Lines of openraft also have `module` and `left_out`.
+//! Every line has the fields `time`, `level`, `msg`, `scope`, `type` (always `log`), `instance` (host name) and `ver`,
+//! then the fields of the event and its spans. The scope is the event's target if that begins with `dapr.`, and
+//! otherwise the scope of the process. Lines from openraft are rate-limited. They also have `module`, and `left_out`
+//! with the number of suppressed lines.
 
 mod error;
 mod format;
@@ -33,12 +34,14 @@ use outputs::Outputs;
 use rotation::Rotation;
 use time_layout::TimeLayout;
 
-/// A longer text of a field is cut to this many characters. Tenants and clients choose some of these texts.
+/// Maximum length of a field's value, in characters. Longer ones are truncated, because tenants and clients control
+/// some of them.
 const LONGEST: usize = 2048;
 
 static SINK: OnceLock<Sink> = OnceLock::new();
 
-/// `scope`: name of the process in the log, as in `dapr.sentry`.
+/// Installs the global logger as the flags in `args` configure it. `scope` is the name of the process in the log, such
+/// as `dapr.sentry`.
 pub fn init(scope: &'static str, args: &LogArgs) -> Result<(), LogError> {
     let level = level(&args.log_level)?;
     let rotation = Rotation::from_flags(args)?;
@@ -55,21 +58,22 @@ pub fn init(scope: &'static str, args: &LogArgs) -> Result<(), LogError> {
     Ok(())
 }
 
-/// Gives log files a moment to get the lines that wait for them. [`fatal`] and [`crate::block_on`] end with it.
+/// Waits briefly until the queued lines are written to the log files. [`fatal`] and [`crate::block_on`] call it last.
 pub fn flush() {
     if let Some(sink) = SINK.get() {
         sink.outputs.flush();
     }
 }
 
-/// Libraries below `warn` are too verbose.
+/// Returns the filter for `level`. Some libraries are limited to `warn` or `error`, because they are too verbose below
+/// that.
 fn filter(level: LevelFilter) -> Targets {
     let quiet = ["h2", "hyper", "hyper_util", "openraft", "rustls", "tower", "tonic"];
     Targets::new()
         .with_default(level)
         .with_targets(quiet.map(|target| (target, level.min(LevelFilter::WARN))))
-        // They warn about errors that callers report anyway. `kube_client` quotes responses that it cannot decode, also
-        // Secrets.
+        // kube's warnings repeat errors that callers report anyway. `kube_client` also quotes responses that it cannot
+        // decode, which may be Secrets.
         .with_targets(["kube_client", "kube_runtime"].map(|target| (target, level.min(LevelFilter::ERROR))))
 }
 
@@ -100,8 +104,8 @@ struct Sink {
 
 /// The layer that writes events as lines.
 struct LineLayer {
-    /// openraft warns at each attempt, four times a second for a member that is gone. Each place in its code gets
-    /// one line per minute.
+    /// Limits each call site in openraft to one line per minute. openraft warns on every failed attempt, which is four
+    /// times a second for a member that is gone.
     openraft_limit: LogLimiter<Identifier>,
 }
 

@@ -1,4 +1,4 @@
-//! Metrics of the process, and the two text formats.
+//! The metrics that every process exports, and the conversion from OpenMetrics to the classic Prometheus text format.
 //!
 //! Each service registers its metrics in a [`Registry`]; `prometheus-client` appends `_total` to counters.
 //! [`exposition`] writes the classic Prometheus format, in which the type line of a counter contains the full name,
@@ -37,10 +37,10 @@ pub fn registry(health: &Health) -> Registry {
 /// Unit of times in `/proc/<pid>/stat`, fixed by Linux (`USER_HZ`).
 const TICKS_PER_SECOND: f64 = 100.0;
 
-/// Version 1 of control groups shows a larger number if there is no limit.
+/// A memory limit of at least this many bytes means that there is none. cgroup v1 reports such a huge number instead.
 const UNLIMITED: u64 = 1 << 60;
 
-/// Reads `/proc/self` at each scrape.
+/// Collects the process's resource usage from `/proc/self` on each scrape.
 #[derive(Debug)]
 struct Process;
 
@@ -69,7 +69,7 @@ impl Collector for Process {
         let help = "Used part of a limit of this process; 0 without that limit";
         let mut used = encoder.encode_descriptor("dapr_limit_used_ratio", help, None, MetricType::Gauge)?;
         for (name, amount, limit) in [
-            // The kernel frees the other memory before it kills a process.
+            // Only anonymous memory counts, because the kernel reclaims file-backed pages before it kills a process.
             ("memory", usage.anonymous_bytes, memory_limit().filter(|limit| *limit < UNLIMITED)),
             ("open_files", usage.open_fds, getrlimit(Resource::Nofile).current),
         ] {
@@ -81,7 +81,7 @@ impl Collector for Process {
     }
 }
 
-/// Read at each scrape.
+/// Collects the time until the process's certificate expires, on each scrape.
 #[derive(Debug)]
 struct Certificate(Health);
 
@@ -98,7 +98,7 @@ fn encode(encoder: &mut DescriptorEncoder<'_>, name: &str, help: &str, metric: &
     metric.encode(metric_encoder)
 }
 
-/// Usage of resources; zero where the kernel does not tell it.
+/// The process's resource usage. A value that cannot be read from `/proc` is zero.
 #[derive(Debug, Default)]
 struct Usage {
     cpu_seconds: f64,
@@ -114,7 +114,7 @@ impl Usage {
         let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
         let stat = std::fs::read_to_string("/proc/self/stat").unwrap_or_default();
         let boot = std::fs::read_to_string("/proc/stat").unwrap_or_default();
-        // The command name may contain spaces. The fields after it begin with number 3 of proc(5).
+        // The command name may contain spaces, so split after it. The next field is number 3 in proc(5).
         let fields: Vec<f64> = stat
             .rsplit_once(')')
             .map(|(_, rest)| rest.split_whitespace().map(|f| f.parse().unwrap_or(0.0)).collect())
@@ -137,7 +137,7 @@ impl Usage {
 fn open_files() -> Option<i64> {
     match std::fs::read_dir("/proc/self/fd") {
         Ok(files) => files.count().try_into().ok(),
-        // To count them takes one more.
+        // Listing the directory needs a descriptor too, so this error means that the limit is reached.
         Err(error) if Errno::from_io_error(&error) == Some(Errno::MFILE) => {
             getrlimit(Resource::Nofile).current?.try_into().ok()
         }
@@ -170,7 +170,8 @@ pub fn exposition(registry: &Registry) -> Result<String, std::fmt::Error> {
     Ok(text)
 }
 
-/// Keeps HELP and TYPE with the full name of a counter. The classic format has no other comments.
+/// Converts an OpenMetrics comment line to the classic format. `HELP` and `TYPE` are kept, with `_total` appended to a
+/// counter's name. Other comments are dropped.
 fn write_comment(text: &mut String, comment: &str, counters: &std::collections::HashSet<String>) -> std::fmt::Result {
     let mut words = comment.splitn(3, ' ');
     match (words.next(), words.next(), words.next()) {

@@ -1,7 +1,7 @@
-//! Long-running tasks and the life of the process.
+//! Supervises the long-running tasks of a process, and handles signals and shutdown.
 //!
-//! Every long-running task belongs to the one [`TaskSet`] of the process. If a task ends before the shutdown, by
-//! return, error or panic, the process ends and names it.
+//! Every long-running task belongs to the one [`TaskSet`] of the process. If a task returns, fails or panics before the
+//! shutdown, the process exits with an error that names the task.
 
 use std::collections::HashMap;
 use std::future::Future;
@@ -99,7 +99,8 @@ impl TaskSet {
         deadline: Duration,
     ) -> Result<(), TaskError> {
         let mut signals = Signals::install().map_err(TaskError::Signals)?;
-        // `signals` misses what arrived before. This lets `stopped_while_starting` see it first.
+        // `signals` misses a signal that arrived before it was installed. Yield so that `stopped_while_starting`
+        // handles such a signal first.
         tokio::task::yield_now().await;
         STARTED.store(true, Ordering::Release);
         let mut outcome = tokio::select! {
@@ -213,7 +214,8 @@ async fn stopped_while_starting() -> Result<(), BoxError> {
 
 /// Runs a service: exit code 0 for `Ok`, otherwise 1 after a fatal log line with all causes.
 ///
-/// It has two workers by default, because these services mostly wait for the network and each worker needs memory.
+/// `workers` is the number of tokio worker threads. The default is two, because these services mostly wait for the
+/// network, and each worker costs memory.
 pub fn block_on<E: Into<BoxError>>(workers: Option<usize>, service: impl Future<Output = Result<(), E>>) -> ExitCode {
     let workers = workers.unwrap_or(2);
     raise_open_file_limit();

@@ -1,6 +1,7 @@
-//! Limits the time that a process spends on pages that anybody can request, such as its metrics.
+//! Throttles the pages that anybody can request, such as the metrics, by the time that it takes to render them.
 //!
-//! Pages are prepared on the threads that also serve sidecars and Raft, and a page grows with the cluster.
+//! Pages are rendered on the threads that also serve sidecars and Raft, and they grow with the cluster. So each
+//! response must be paid for with a cooldown that is proportional to its rendering time.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -14,21 +15,24 @@ use client_limits::KeyedSemaphores;
 use tokio::sync::{Mutex, MutexGuard};
 use tokio::time::{Instant, sleep};
 
-/// An answer and its rest take this many times as long as the answer.
+/// A response and its cooldown together take this many times as long as the response alone. With 4, rendering gets at
+/// most a quarter of the time.
 const WITH_REST: u32 = 4;
-/// Rests are left out until they add up to this, so that occasional requests never wait.
+/// Burst allowance: requests are delayed only by the accumulated cooldown beyond this, so occasional ones never wait.
 const BURST: Duration = Duration::from_secs(1);
-/// An answer counts at most as this. A longer one has mostly waited, for the API server or for a processor.
+/// Maximum rendering time that one response is charged for. A slower one has mostly waited, for the API server or a
+/// CPU.
 const LONGEST: Duration = Duration::from_secs(1);
 
 struct Pace {
-    /// Only one request of each address waits for the turn, so a flood delays others by one answer.
+    /// Lets only one request per client address queue for rendering, so a flood delays other clients by one response.
     of_address: KeyedSemaphores<Option<IpAddr>>,
-    /// When the rests after all answers so far are over.
+    /// When the cooldowns of all responses so far will have ended. The mutex also serializes rendering.
     rested_at: Mutex<Instant>,
 }
 
-/// The right to prepare an answer. Its time counts when this is dropped, also if the client has left.
+/// A guard for the exclusive right to render a response. Dropping it charges the elapsed time, even if the client has
+/// disconnected.
 struct Turn<'a> {
     rested_at: MutexGuard<'a, Instant>,
     began: Instant,
@@ -40,7 +44,8 @@ impl Drop for Turn<'_> {
     }
 }
 
-/// Answers the requests of `router` one at a time, in at most a quarter of the time. Client addresses take turns.
+/// Throttles `router`: it handles one request at a time, and is busy for at most a quarter of the time under sustained
+/// load. Client addresses are served in round robin.
 pub fn paced(router: Router) -> Router {
     let pace = Pace { of_address: KeyedSemaphores::new(1), rested_at: Mutex::new(Instant::now()) };
     router.layer(from_fn_with_state(Arc::new(pace), answer))

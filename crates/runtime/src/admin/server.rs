@@ -1,7 +1,8 @@
 //! Serves the admin endpoints, which any pod can reach, in bounded memory.
 //!
-//! At a limit, a connection of the address that holds most is closed, so that probes and collectors are always answered.
-//! Only HTTP/1.1, as in upstream: with HTTP/2, each connection could have hundreds of requests.
+//! When a limit is reached, a connection of the client address that uses the most is closed, so that health probes and
+//! metrics collectors are always served. Like upstream, the server speaks only HTTP/1.1, because each HTTP/2 connection
+//! could carry hundreds of requests.
 
 use std::io;
 use std::net::IpAddr;
@@ -28,20 +29,22 @@ use tower::ServiceExt as _;
 
 use crate::BoxError;
 
-/// The kubelet needs one or two connections, and each metrics collector one.
+/// Limits on open connections. The kubelet needs one or two, and each metrics collector one.
 const CONNECTIONS: Bounds = Bounds { total: 256, per_address: 64 };
-/// Bytes of the answers that clients have not read yet. A larger answer counts as the share of its address.
+/// Limits on the bytes of responses that clients have not read yet. A single larger response counts only as
+/// `per_address` bytes.
 const UNREAD: Bounds = Bounds { total: 32 << 20, per_address: 16 << 20 };
-/// Bytes of a request's headers. No route reads a body.
+/// Maximum size of a request's headers, in bytes. No route reads a body.
 const HEAD: usize = 32 << 10;
 /// Size of a connection's receive buffer in the kernel. Linux doubles it.
 const RECEIVE_BUFFER: usize = 32 << 10;
-/// The same for sending. With less, only one packet of the loopback interface fits, and each waits 40 ms for its acknowledgement.
+/// Size of a connection's send buffer in the kernel. A smaller one would hold only one packet of the loopback
+/// interface, and each packet would wait 40 ms for its acknowledgement.
 const SEND_BUFFER: usize = 48 << 10;
 /// Time for open connections to finish after `stop`.
 const GRACE: Duration = Duration::from_secs(5);
 
-/// The tokens close connections.
+/// A limiter that evicts a connection by cancelling its token.
 type Holders = Limiter<Displaceable, CancellationToken>;
 type Held = Permit<Displaceable, CancellationToken>;
 
@@ -73,13 +76,13 @@ pub async fn serve_http(mut listener: TcpListener, router: Router, stop: Cancell
 
 struct Client {
     address: IpAddr,
-    /// Cancelled when the connection gives way to another one.
+    /// Cancelled when this connection is evicted to make room for another one.
     close: CancellationToken,
     router: Router,
     unread: Holders,
 }
 
-/// The body of an answer. It counts until hyper has written and dropped it.
+/// A response body that counts toward the `UNREAD` limit until hyper has written and dropped it.
 struct Unread {
     body: Bytes,
     _held: Option<Held>,
@@ -92,7 +95,8 @@ impl AsRef<[u8]> for Unread {
 }
 
 impl Client {
-    /// Closes other connections if there is no room for this amount.
+    /// Reserves `amount` in `holders` for this connection, closing other connections if necessary. Returns `None` if no
+    /// room can be made.
     fn hold(&self, holders: &Holders, amount: usize) -> Option<Held> {
         let held = holders.admit(Newcomer { address: self.address, amount, activity: Displaceable::Always }).0?;
         held.set_handle(self.close.clone());
@@ -103,7 +107,7 @@ impl Client {
         // Otherwise the end of a long answer may wait 40 ms for an acknowledgement.
         tcp.set_nodelay(true).ok();
         let mut http = http1::Builder::new();
-        // Without `writev`, hyper would copy each answer and drop the counted one.
+        // Without `writev`, hyper would copy each body and drop the original, so it would no longer count as unread.
         http.header_read_timeout(None).max_buf_size(HEAD).writev(true);
         let mut served = pin!(http.serve_connection(TokioIo::new(tcp), service_fn(|request| self.answer(request))));
         let until_end = async {

@@ -1,4 +1,4 @@
-//! Limits the Events of an object and of a namespace, and drops repetitions.
+//! Rate-limits Kubernetes Events per object and per namespace, and drops duplicates.
 
 use std::collections::{HashMap, VecDeque};
 use std::hash::{BuildHasher, RandomState};
@@ -8,11 +8,11 @@ use tokio::time::Instant;
 
 use super::report::{Report, WINDOW};
 
-/// Events about one object in a [`WINDOW`].
+/// Maximum number of Events about one object within a [`WINDOW`].
 const PER_OBJECT: usize = 10;
-/// Events about all objects of one namespace in a [`WINDOW`].
+/// Maximum number of Events about all objects of one namespace within a [`WINDOW`].
 const PER_NAMESPACE: usize = 50;
-/// Pause for a namespace in which Events may not be created.
+/// How long Events for a namespace are dropped after the API server has refused one for lack of permission.
 const FORBIDDEN_FOR: Duration = Duration::from_hours(1);
 
 /// Whether an Event is sent.
@@ -21,7 +21,7 @@ pub(super) enum Admitted {
     Send,
     /// The same Event was sent lately.
     Repeat,
-    /// A limit is exceeded. The text is the label of the metric.
+    /// A limit is exceeded. The string is the `cause` label for the metric of unsent Events.
     Over(&'static str),
 }
 
@@ -35,7 +35,7 @@ pub(super) struct SentEvents {
 
 #[derive(Default)]
 struct Namespace {
-    /// Oldest first; at most [`PER_NAMESPACE`].
+    /// The recently sent Events, oldest first. There are at most [`PER_NAMESPACE`].
     sent: VecDeque<Sent>,
     forbidden_until: Option<Instant>,
 }

@@ -6,11 +6,12 @@ use std::time::Duration;
 use k8s_openapi::api::core::v1::ObjectReference;
 use k8s_openapi::jiff::Timestamp;
 
-/// Bytes of the object's name in the name of an Event, which may have 253.
+/// Maximum length in bytes of the object's name within an Event's name, which may have 253 in total.
 const MAX_OBJECT_NAME: usize = 200;
 /// Namespace of Events about cluster-scoped objects.
 const CLUSTER_SCOPED: &str = "default";
-/// An Event with the same object, reason and note is sent once in this time. The limits count over it as well.
+/// The window for deduplication and rate limits. An Event with the same object, reason and note is sent only once in
+/// it.
 pub(super) const WINDOW: Duration = Duration::from_mins(10);
 
 /// The type of an Event.
@@ -22,14 +23,15 @@ pub enum Severity {
     Warning,
 }
 
-/// An Event to send. The object must exist, because the limits are remembered for each namespace.
+/// An Event to send. It must be about an object that exists, because the rate limiter keeps state for every namespace
+/// that it sees.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Report {
     /// The object that the Event is about.
     pub about: ObjectReference,
     /// Becomes the Event's type.
     pub severity: Severity,
-    /// `UpperCamelCase`, at most 128 bytes.
+    /// The Event's reason, in `UpperCamelCase` and at most 128 bytes long.
     pub reason: &'static str,
     /// The message, cut after 1024 bytes.
     pub note: String,
@@ -40,7 +42,8 @@ impl Report {
         self.about.namespace.as_deref().filter(|namespace| !namespace.is_empty()).unwrap_or(CLUSTER_SCOPED)
     }
 
-    /// The same for all replicas of a release within one [`WINDOW`] of the clock.
+    /// Returns the Event's name: the object's name and a hash of the content and the current [`WINDOW`] of the wall
+    /// clock. So replicas of one release give the same Event the same name, and the API server stores it once.
     pub(super) fn name(&self, object: &str, now: Timestamp) -> String {
         let window = now.as_second().unsigned_abs() / WINDOW.as_secs();
         let content = (&self.about.kind, object, &self.about.uid, self.reason, &self.note, window);
@@ -49,12 +52,12 @@ impl Report {
     }
 }
 
-/// The same for equal values in all replicas of a release.
+/// Hashes `value` with fixed keys, so that all replicas of one release get the same result.
 pub fn hash(value: impl Hash) -> u64 {
     BuildHasherDefault::<DefaultHasher>::default().hash_one(value)
 }
 
-/// Cuts between characters, after at most `limit` bytes.
+/// Truncates `text` to at most `limit` bytes, at a character boundary.
 pub(super) fn cut(text: &str, limit: usize) -> &str {
     &text[..text.floor_char_boundary(limit)]
 }

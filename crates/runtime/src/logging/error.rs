@@ -11,10 +11,10 @@ pub enum LogError {
         /// The value of the flag.
         found: String,
     },
-    /// A limit of the rotation is no number.
+    /// A flag for log rotation is not a valid number.
     #[error("{flag}: {found:?} is not a whole number from 0 to {}", u32::MAX)]
     Number {
-        /// The flag of the limit.
+        /// The name of the flag.
         flag: &'static str,
         /// The value of the flag.
         found: String,

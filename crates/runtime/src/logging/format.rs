@@ -8,7 +8,7 @@ use time::UtcDateTime;
 
 use super::time_layout::TimeLayout;
 
-/// The form of lines, and the fields that are the same in all.
+/// The output format, and the fields that are the same in all lines.
 pub(super) struct Format {
     pub(super) scope: &'static str,
     pub(super) instance: String,
@@ -27,7 +27,7 @@ impl Format {
         if self.json { json(&time, level, message, fields) } else { text(&time, level, message, &fields) }
     }
 
-    /// A line about the log itself.
+    /// Formats a warning about logging itself, such as lost lines.
     pub(super) fn warning<const N: usize>(&self, message: &str, fields: [(&str, Value); N]) -> String {
         self.line("warning", self.scope, message, fields.map(|(name, value)| (name.to_owned(), value)).into())
     }

@@ -1,4 +1,5 @@
-//! A log file. Its own thread writes it, so that a disk that is slow, full or gone costs lines and stalls nothing.
+//! Writes a log file from a dedicated thread. If the disk is slow, full or gone, lines are dropped and no caller
+//! blocks.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
@@ -12,10 +13,10 @@ use std::time::{Duration, Instant};
 use super::format::Format;
 use super::rotation::Rotation;
 
-/// Lines that may wait for the disk, or for the compression of a rotated file. Further ones are lost.
+/// Maximum number of lines that wait for the disk, or for a rotated file to be compressed. Further lines are dropped.
 const QUEUE: usize = 8192;
 
-/// The queue of a file's thread.
+/// The handle through which lines are queued for a file's writer thread.
 pub(super) struct LogFile {
     lines: SyncSender<String>,
     counts: Arc<Counts>,
@@ -23,9 +24,9 @@ pub(super) struct LogFile {
 
 #[derive(Default)]
 struct Counts {
-    /// Lines that the thread has not finished.
+    /// Number of lines that are queued or being written.
     waiting: AtomicU64,
-    /// Lost lines that the file does not mention yet.
+    /// Number of dropped lines that no warning in the file has reported yet.
     lost: AtomicU64,
 }
 
@@ -35,7 +36,7 @@ pub(super) fn append_to(path: &Path) -> io::Result<File> {
 }
 
 impl LogFile {
-    /// `file`: what [`append_to`] returned for `path`.
+    /// Starts the writer thread. `file` is the result of [`append_to`] for `path`.
     pub(super) fn start(path: &Path, file: File, rotation: Option<Rotation>, format: Arc<Format>) -> io::Result<Self> {
         let (lines, queue) = sync_channel::<String>(QUEUE);
         let (path, counts) = (std::path::absolute(path)?, Arc::<Counts>::default());
@@ -49,7 +50,7 @@ impl LogFile {
         Ok(Self { lines, counts })
     }
 
-    /// Never waits.
+    /// Queues a line without blocking, or drops it if the queue is full.
     pub(super) fn write(&self, line: &str) {
         self.counts.waiting.fetch_add(1, Ordering::SeqCst);
         if self.lines.try_send(line.to_owned()).is_err() {
@@ -71,7 +72,7 @@ struct Writer {
     rotation: Option<Rotation>,
     format: Arc<Format>,
     counts: Arc<Counts>,
-    /// `None` after an error. The next line opens the file again.
+    /// The open file. It is `None` after an error, and the next line reopens it.
     file: Option<Box<dyn Write + Send>>,
     is_failing: bool,
 }

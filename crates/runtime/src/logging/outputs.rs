@@ -16,7 +16,7 @@ use crate::args::LogArgs;
 /// How long the end of the process waits for lines that are not yet in their files.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// All outputs, each once.
+/// The destinations of the log, without duplicates.
 #[derive(Default)]
 pub(super) struct Outputs {
     stdout: bool,
@@ -38,7 +38,7 @@ impl Outputs {
                     let file = append_to(Path::new(path)).map_err(fail)?;
                     let metadata = file.metadata().map_err(fail)?;
                     if opened.insert((metadata.dev(), metadata.ino())) {
-                        // A device or a pipe must not be renamed.
+                        // Rotate only regular files, because a device or a pipe must not be renamed.
                         let rotation = rotation.filter(|_| metadata.is_file());
                         outputs
                             .files
@@ -56,7 +56,7 @@ impl Outputs {
     }
 
     pub(super) fn write(&self, line: &str) {
-        // There is nowhere to report that these two cannot be written.
+        // Errors on stdout and stderr are ignored, because there is nowhere to report them.
         if self.stdout {
             let _ = io::stdout().write_all(line.as_bytes());
         }

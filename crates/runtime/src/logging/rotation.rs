@@ -1,4 +1,5 @@
-//! Rotation of log files. A rotated `sentry.log` has upstream's name for it: `sentry-2026-01-02T15-04-05.000.log`.
+//! Rotation of log files. Rotated files are named as in upstream: `sentry.log` becomes
+//! `sentry-2026-01-02T15-04-05.000.log`.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -15,12 +16,13 @@ use time::{Duration, UtcDateTime};
 use super::error::LogError;
 use crate::args::LogArgs;
 
-/// Size of a file if only other flags ask for rotation.
+/// Size in MiB at which a file is rotated, if other flags enable rotation and `--log-file-max-size` is not set.
 const DEFAULT_MEGABYTES: u32 = 100;
 const TIME_IN_NAME: &[BorrowedFormatItem<'_>] =
     format_description!("[year]-[month]-[day]T[hour]-[minute]-[second].[subsecond digits:3]");
 
-/// When files are rotated, and which old ones stay. Zero means no limit.
+/// The size at which files are rotated, and how many old ones are kept for how long. Zero means the default size for
+/// `megabytes`, and no limit for `backups` and `days`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Rotation {
     megabytes: u32,
@@ -30,7 +32,7 @@ pub(super) struct Rotation {
 }
 
 impl Rotation {
-    /// `None` if no flag asks for rotation.
+    /// Parses the rotation flags. Returns `None` if none of them enables rotation.
     pub(super) fn from_flags(args: &LogArgs) -> Result<Option<Self>, LogError> {
         let rotation = Self {
             megabytes: number("--log-file-max-size", &args.log_file_max_size)?,
@@ -115,7 +117,7 @@ impl SuffixScheme for Rotation {
             let name = entry.ok()?.file_name().into_string().ok()?;
             let plain = name.strip_suffix(".gz").unwrap_or(&name);
             let suffix = self.parse(plain.strip_prefix(&before)?.strip_suffix(&after)?)?;
-            // If both forms exist, the compression was interrupted.
+            // If both the plain and the `.gz` file exist, the compression was interrupted, and the plain one counts.
             Some(SuffixInfo { suffix, compressed: !suffix.to_path(log).exists() })
         });
         rotated.collect()

@@ -1,4 +1,5 @@
-//! Go's time layouts, which show how to write `Mon Jan 2 15:04:05 MST 2006`. Times are in UTC.
+//! Formats timestamps by Go's time layouts, for `--log-timestamp-format`. A layout is an example: it shows how the
+//! reference time `Mon Jan 2 15:04:05 MST 2006` would be written. All times are in UTC.
 
 use std::fmt::Write as _;
 
@@ -7,7 +8,7 @@ use time::UtcDateTime;
 /// RFC 3339 with nanoseconds.
 const DEFAULT: &str = "2006-01-02T15:04:05.999999999Z07:00";
 
-/// Words of a layout. Of two that begin alike, the longer comes first.
+/// The placeholders of a layout, in matching order. If one is a prefix of another, the longer one comes first.
 const WORDS: [(&str, Part); 33] = [
     ("January", Part::Name(|time| time.month().to_string(), usize::MAX)),
     ("Jan", Part::Name(|time| time.month().to_string(), 3)),
@@ -52,9 +53,9 @@ pub(super) struct TimeLayout(Vec<Part>);
 enum Part {
     Literal(char),
     Fixed(&'static str),
-    /// A name, cut to this length.
+    /// The name of a month or weekday, truncated to this length.
     Name(fn(UtcDateTime) -> String, usize),
-    /// The texts for the two halves of a day.
+    /// The texts for before and after noon, such as `AM` and `PM`.
     Half(&'static str, &'static str),
     /// A number, padded with zeros to this width.
     Zeros(Field, usize),
@@ -97,7 +98,8 @@ impl Field {
 }
 
 impl TimeLayout {
-    /// Every text is a layout: what is no word of it is copied. An empty one means [`DEFAULT`].
+    /// Parses a layout. This cannot fail, because anything that is not a placeholder is copied literally. An empty
+    /// layout means [`DEFAULT`].
     pub(super) fn new(layout: &str) -> Self {
         let mut rest = if layout.is_empty() { DEFAULT } else { layout };
         let mut parts = Vec::new();
@@ -133,7 +135,7 @@ impl TimeLayout {
     }
 }
 
-/// The word at the start of `layout`, and what follows it.
+/// Parses the placeholder at the start of `layout`, and returns it with the remaining text.
 fn word(layout: &str) -> Option<(Part, &str)> {
     WORDS.iter().find_map(|(word, part)| {
         let rest = layout.strip_prefix(word)?;

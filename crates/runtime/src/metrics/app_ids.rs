@@ -1,18 +1,19 @@
-//! App ids as labels of metrics.
+//! Bounds the cardinality of metrics that have the app id as a label.
 //!
-//! Users choose app ids, and every pod can send forged reviews with others to the injector, so their number is limited.
-//! At the limit a new app id replaces one of the address that has most or, if that is its own address, one of the
-//! namespace that has most there. So a flood of app ids leaves others theirs.
+//! Users choose app ids, and any pod can send the injector forged admission reviews with arbitrary ones. At the limit,
+//! a new app id evicts one from the client address that has the most. If that is its own address, it evicts one from
+//! that address's largest namespace. So a flood of app ids from one source cannot take the series of the others.
 
 use std::collections::{BTreeMap, HashSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
-/// App ids that have a series of their own in the metrics of one process.
+/// Maximum number of app ids that have their own series in the metrics of one process.
 pub const MAX_APP_IDS: usize = 5000;
-/// Label of all others. No app id has an underscore.
+/// The label value shared by all app ids without their own series. It cannot collide, because app ids have no
+/// underscores.
 const OTHER: &str = "_other";
-/// Kubernetes allows no longer names. Those of forged reviews are not stored.
+/// Maximum length of a namespace's name in Kubernetes. A longer name is forged, and is stored as the empty string.
 const LONGEST_NAMESPACE: usize = 63;
 
 /// Where an app id comes from.
@@ -24,7 +25,7 @@ pub struct Origin<'a> {
     pub namespace: &'a str,
 }
 
-/// The app ids that are labels.
+/// The set of app ids that currently have their own series.
 #[derive(Debug, Default)]
 pub struct AppIds {
     known: HashSet<Arc<str>>,
@@ -34,7 +35,8 @@ pub struct AppIds {
 type Namespaces = BTreeMap<String, Vec<Arc<str>>>;
 
 impl AppIds {
-    /// Returns the label for `app_id`. `forget` must remove the series of the app id that it replaces, if any.
+    /// Returns the label value for `app_id`: the id itself, or `_other` if there is no room for it. If it evicts
+    /// another app id, `forget` is called with that one, and must remove its series.
     pub fn label(&mut self, app_id: &str, origin: Origin<'_>, forget: impl FnOnce(&str)) -> String {
         if self.known.contains(app_id) {
             return app_id.to_owned();
@@ -51,7 +53,8 @@ impl AppIds {
         app_id.to_owned()
     }
 
-    /// Removes an app id of an origin that has more than this one will have. Returns `None` if there is none.
+    /// Evicts and returns an app id from an address or namespace that has more of them than the newcomer's would have.
+    /// Returns `None` if there is no such address or namespace.
     fn replace(&mut self, address: Option<IpAddr>, namespace: &str) -> Option<Arc<str>> {
         let count = |namespaces: &Namespaces| namespaces.values().map(Vec::len).sum::<usize>();
         let own = self.origins.get(&address).map_or(0, count) + 1;
