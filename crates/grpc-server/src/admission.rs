@@ -1,4 +1,7 @@
-//! Decides which connections are served, and holds the limits for each.
+//! Admission control: decides which connections are served, and holds the limits for connections and requests.
+//!
+//! Limits that apply to the whole server are shared among namespaces. A namespace may use two thirds of what the others
+//! leave free, so that no namespace can lock the others out.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -16,26 +19,28 @@ use crate::open::{Full, Id, Key, Open};
 use crate::pool::{Pool, Tenant};
 use crate::unfinished::UnfinishedRequests;
 
-/// Default limit for all connections. A namespace can have two thirds of it: two for each of ten thousand sidecars.
+/// Default limit on the total number of connections. One namespace may use two thirds of it, which is enough for ten
+/// thousand sidecars with two connections each.
 pub const CONNECTIONS: usize = 32_768;
 /// Default limit for the connections of one identity from one address. A sidecar has two during its start and one
 /// afterwards. Pods on the host network of a node share an address.
 const CONNECTIONS_PER_PEER: usize = 128;
 /// Default limit for the bytes of requests that are still arriving. Sidecars send a few hundred at once.
 const REQUEST_BYTES: usize = 64 << 20;
-/// Default limit for calls without an answer and open streams, except the free ones of each connection.
+/// Default limit on the total number of calls in flight and open streams, not counting the first `Limits::free` of each
+/// connection.
 const REQUESTS: usize = 32_768;
 
 /// Limits for one connection.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Limits {
-    /// Concurrent calls and streams.
+    /// Maximum number of concurrent calls and streams.
     pub(crate) streams: u32,
-    /// How many of them do not count for the namespace, and are accepted in any case.
+    /// Number of concurrent calls and streams that are always accepted, and do not count toward the namespace's share.
     pub(crate) free: usize,
     /// A peer that sends no request after its handshake is disconnected after this time.
     pub(crate) first_request: Duration,
-    /// Whether a connection is closed once its requests have ended, instead of only at a limit.
+    /// Whether a connection is closed as soon as it becomes idle. Otherwise an idle one is closed only to make room.
     pub(crate) closes_idle: bool,
     /// Time without traffic after which a PING is sent.
     pub(crate) keepalive_interval: Duration,
@@ -43,7 +48,7 @@ pub(crate) struct Limits {
     pub(crate) keepalive_timeout: Duration,
 }
 
-/// A sidecar has seven streams, and lists of up to four kinds at the same time.
+/// Default limits of a connection. A sidecar has seven streams, and up to four concurrent list calls, one per kind.
 const LIMITS: Limits = Limits {
     streams: 64,
     free: 12,
@@ -52,7 +57,8 @@ const LIMITS: Limits = Limits {
     keepalive_interval: Duration::from_secs(30),
     keepalive_timeout: Duration::from_secs(20),
 };
-/// Clients without certificates send a single request. Some create an RSA key between the handshake and the request.
+/// Limits for clients without certificates, which send a single request. The timeout allows for clients that generate
+/// an RSA key between the handshake and that request.
 const ANONYMOUS_LIMITS: Limits = Limits { streams: 8, first_request: Duration::from_secs(15), ..LIMITS };
 
 /// Decides which connections are served. Clones share the counts.
@@ -63,7 +69,7 @@ pub struct Admission {
     requests: Arc<Mutex<Pool>>,
     per_peer: usize,
     limits: Limits,
-    /// For a server whose clients have no certificates.
+    /// Limits connections by address instead of by identity. Only set for a server whose clients have no certificates.
     anonymous: Option<AnonymousClients>,
     counters: Arc<Counters>,
 }
@@ -91,7 +97,7 @@ pub enum Admitted {
     Anonymous(Arc<AnonymousConnection>),
 }
 
-/// A connection of a peer.
+/// An identified peer's connection, which counts toward the limits until this is dropped.
 #[derive(Debug)]
 pub struct Counted {
     open: Arc<Mutex<Open>>,
@@ -100,19 +106,21 @@ pub struct Counted {
 }
 
 impl Admission {
-    /// For a server whose clients have no certificates and send few requests. At a limit, a new connection replaces one
-    /// of the address with the most connections, preferably one without a running call.
+    /// Creates the admission for a server whose clients have no certificates and send few requests. At a limit, a new
+    /// connection evicts one from the address with the most connections, preferably one without a running call.
     pub fn of_anonymous_clients(bounds: Bounds) -> Self {
         Self { anonymous: Some(AnonymousClients::new(bounds)), limits: ANONYMOUS_LIMITS, ..Self::default() }
     }
 
-    /// Limits all connections. A namespace can have two thirds of what the others leave. Default: 32,768.
+    /// Limits the total number of connections. A namespace may use two thirds of what the others leave free. Default:
+    /// 32,768.
     #[must_use]
     pub fn total(self, connections: usize) -> Self {
         Self { open: Arc::new(Mutex::new(Open::new(connections))), ..self }
     }
 
-    /// Limits the connections of one identity from one address, except that of a proxy in this pod. Default: 128.
+    /// Limits the connections of one identity from one address. The address of a proxy in this pod is exempt.
+    /// Default: 128.
     #[must_use]
     pub fn per_peer(self, connections: usize) -> Self {
         Self { per_peer: connections, ..self }
@@ -131,8 +139,8 @@ impl Admission {
         Self { request_bytes: Arc::new(Mutex::new(Pool::new(bytes))), ..self }
     }
 
-    /// Limits all calls without an answer and open streams, except the first `free` ones of each connection. A
-    /// namespace can have two thirds of what the others leave. Default: 32,768, and 12 free ones.
+    /// Limits the total number of calls in flight and open streams. The first `free` of each connection are exempt. A
+    /// namespace may use two thirds of what the others leave free. Default: 32,768, with 12 exempt.
     #[must_use]
     pub fn requests(self, requests: usize, free: usize) -> Self {
         let limits = Limits { free, ..self.limits };
@@ -145,7 +153,8 @@ impl Admission {
         Self { limits: Limits { first_request: limit, ..self.limits }, ..self }
     }
 
-    /// For a service whose clients need a connection only while they have a stream.
+    /// Closes a connection once it has become idle after a request. Use this if clients need their connection only
+    /// while they have a stream.
     #[must_use]
     pub fn closing_idle(self) -> Self {
         Self { limits: Limits { closes_idle: true, ..self.limits }, ..self }
@@ -184,7 +193,7 @@ impl Admission {
         self.open.lock().used_ratio()
     }
 
-    /// Refuses a connection before its handshake, if its address alone decides that.
+    /// Whether to refuse a connection before the TLS handshake, judging by its address alone. Counts the refusal.
     pub(crate) fn refuses(&self, address: IpAddr) -> bool {
         let is_refused = self.anonymous.as_ref().is_some_and(|anonymous| anonymous.refuses(address));
         if is_refused {
@@ -193,7 +202,8 @@ impl Admission {
         is_refused
     }
 
-    /// Accepts a connection. `None` if its peer or namespace has too many, and no idle one gives way.
+    /// Admits a connection. Returns `None` if its peer or namespace is at its limit, and no idle connection can be
+    /// evicted.
     pub fn admit(&self, peer: &Peer) -> Option<Admitted> {
         if let Some(anonymous) = &self.anonymous {
             return anonymous.admit(peer, &self.counters).map(Arc::new).map(Admitted::Anonymous);
@@ -211,7 +221,8 @@ impl Admission {
 }
 
 impl Admitted {
-    /// Returns when a newer connection replaces this one, which happens only to clients without certificates.
+    /// Returns when this connection of a client without a certificate is evicted for a newer one, and must close
+    /// immediately. Never returns for other connections.
     pub(crate) async fn displaced(&self) {
         match self {
             Self::Peer(_) => std::future::pending().await,
@@ -219,7 +230,8 @@ impl Admitted {
         }
     }
 
-    /// Returns when a newer connection of a peer has taken the place of this idle one.
+    /// Returns when this idle connection of an identified peer is evicted for a newer one, and should close gracefully.
+    /// Never returns for clients without certificates.
     pub(crate) async fn has_given_way(&self) {
         match self {
             Self::Peer(counted) => counted.displaced.cancelled().await,

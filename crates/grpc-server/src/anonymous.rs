@@ -1,7 +1,7 @@
 //! Connections of clients without certificates, which anyone who reaches the port can open in any number.
 //!
-//! Their number is limited for each address. At the limit, a new connection replaces an older one. It is refused only
-//! if all connections that it could replace have running calls, or have been idle for less than a second.
+//! Their number is limited per address and in total. At a limit, a new connection evicts an older one. It is refused
+//! only if all connections that it could evict have running calls, or have been idle for less than a second.
 
 use std::net::IpAddr;
 use std::sync::Arc;

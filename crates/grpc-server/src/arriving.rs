@@ -1,7 +1,8 @@
 //! Limits the memory for requests that are still arriving.
 //!
-//! A service has the headers and the message of a request in memory until the last byte has arrived, and a client may
-//! take any time for that. So these bytes are counted for each namespace. gRPC puts the length in front of a message.
+//! A service holds a request's headers and message in memory until the last byte has arrived, and a client may take
+//! arbitrarily long to send it. So these bytes count toward a quota per namespace. The end of each message is found
+//! from gRPC's length prefix.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -21,9 +22,9 @@ use crate::pool::{Pool, Tenant};
 use crate::service::RequestBody;
 use crate::unfinished::refusal;
 
-/// Bytes of a request that do not count. Most requests have fewer, and are accepted in any case.
+/// Bytes of each request that are exempt from the quota. Most requests are smaller, and so are always accepted.
 const FREE: usize = 1 << 10;
-/// Bytes in front of a message: the compression flag and the length.
+/// Size of the prefix of a gRPC message, in bytes: the compression flag and the length.
 pub const PREFIX: usize = 5;
 
 /// Length of the message that begins with these bytes; `None` until its [prefix](PREFIX) is complete.
@@ -45,14 +46,15 @@ impl ArrivingRequests {
         Self { pool, tenant: Tenant::of(peer), counters }
     }
 
-    /// The body fails if there is no room for the request.
+    /// Wraps the request's body so that its bytes count toward the namespace's quota while they arrive. Reading the
+    /// body fails if the quota is exceeded.
     pub fn count(self: &Arc<Self>, request: Request<Incoming>) -> Request<RequestBody> {
         let head = request.headers().iter().map(|(name, value)| name.as_str().len() + value.len()).sum();
         request.map(|body| RequestBody::new(Arriving::new(Arc::clone(self), head, body)))
     }
 }
 
-/// Bytes of an arriving request that count, until this is dropped.
+/// The bytes that one arriving request has reserved from the quota. Dropping it releases them.
 #[derive(Debug)]
 struct Reservation {
     requests: Arc<ArrivingRequests>,
@@ -60,7 +62,7 @@ struct Reservation {
 }
 
 impl Reservation {
-    /// Changes the number of bytes. Returns whether there is room for them.
+    /// Resizes the reservation to `bytes`. If they do not fit, releases the reservation and returns false.
     fn set(&mut self, bytes: usize) -> bool {
         if bytes == self.bytes {
             return true;
@@ -91,12 +93,13 @@ struct Message {
 }
 
 impl Message {
-    /// The length at which the prefix or, once it has arrived, the message is complete.
+    /// Returns the expected size of the message including its prefix, or only the size of the prefix while that is
+    /// incomplete.
     fn length(&self) -> usize {
         PREFIX + announced_length(&self.prefix[..self.received.min(PREFIX)]).unwrap_or(0)
     }
 
-    /// Returns whether a message is complete, after which the next one begins.
+    /// Accounts for newly received `data`. Returns whether it completed at least one message.
     fn extend(&mut self, mut data: &[u8]) -> bool {
         let mut is_complete = false;
         while !data.is_empty() {
@@ -117,7 +120,7 @@ impl Message {
 /// The body of an arriving request.
 struct Arriving<B> {
     body: B,
-    /// Bytes of the headers, until the first message is complete.
+    /// Size of the request's headers in bytes. It is reset to 0 once the first message is complete.
     head: usize,
     message: Message,
     reserved: Reservation,

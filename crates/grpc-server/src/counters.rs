@@ -53,7 +53,8 @@ impl Counters {
         }
     }
 
-    /// `bytes`: size of its unfinished requests, unless their number is the reason.
+    /// Counts and logs a refused request. `bytes` is the size of the tenant's partly received requests, or `None` if
+    /// the limit on the number of requests was the reason.
     pub(crate) fn refuse_request(&self, tenant: &Tenant, bytes: Option<usize>) {
         if let Some(left_out) = self.refused_requests.add() {
             tracing::warn!(?tenant, bytes, left_out, "request refused: its namespace has too many unfinished requests");

@@ -22,7 +22,8 @@ type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 /// A [`Connection`] of any service.
 pub trait ErasedConnection: Send + Sync {
-    /// The call counts as running until its response begins.
+    /// Passes a request to the service. `running` is held until the response begins, and `unfinished` until the
+    /// response body is dropped.
     fn answer(
         self: Arc<Self>,
         request: Request<RequestBody>,
@@ -40,7 +41,7 @@ pub trait ErasedConnection: Send + Sync {
     fn ended(&self, end: End);
 }
 
-/// Answers a request that the connection does not get.
+/// Rejects a request with `status`, without calling the service.
 pub fn refuse(status: Status) -> BoxFuture<'static, Result<Response<Body>, Infallible>> {
     Box::pin(std::future::ready(Ok(status.into_http())))
 }

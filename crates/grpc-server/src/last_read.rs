@@ -1,7 +1,7 @@
 //! When the peer of a connection last sent something.
 //!
-//! hyper ends the requests of a peer that answers no PINGs like those of one that hangs up. Only this time tells them
-//! apart.
+//! To a service, a peer that stops answering PINGs looks the same as one that closes the connection, because hyper ends
+//! their requests in the same way. Only the time of the last read tells the two apart.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// Clones share the time. It begins with their creation.
+/// The time of the last read on a connection, initially the time of creation. Clones share it.
 #[derive(Clone, Debug)]
 pub struct LastRead(Arc<Mutex<Instant>>);
 
@@ -20,7 +20,7 @@ impl Default for LastRead {
 }
 
 impl LastRead {
-    /// The peer has sent bytes, or has closed the connection.
+    /// Records that the peer has just sent bytes, or has closed the connection.
     pub fn renew(&self) {
         *self.0.lock() = Instant::now();
     }

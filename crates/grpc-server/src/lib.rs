@@ -83,25 +83,27 @@ pub use pool::{PerTenant, Tenant};
 pub use service::{Connection, End, RequestBody, Service};
 pub use unknown::UnknownMessages;
 
-/// Bytes that hyper has received and the service has not read, for a connection and for each of its streams. This is
-/// the least that HTTP/2 allows for a connection. A longer message arrives in parts, which [`arriving`] counts.
+/// HTTP/2 flow-control window of a connection and of each stream: the bytes that hyper may buffer before the service
+/// reads them. This is the minimum for a connection. A longer message arrives in parts, which [`arriving`] counts.
 const WINDOW: u32 = 65_535;
-/// Bytes of request headers. Sidecars send a few hundred.
+/// Maximum size of a request's headers, in bytes. Sidecars send a few hundred.
 const HEADERS_LIMIT: u32 = 16 << 10;
 /// Bytes that h2 buffers for a stream whose peer does not read.
 const SEND_BUFFER: usize = 64 << 10;
-/// Requests that a peer has reset and the server has not handled yet. This is h2's default, which prevents the "rapid
-/// reset" attack.
+/// Maximum number of streams that a peer has reset before the server accepted them. This is h2's default, which
+/// prevents the "rapid reset" attack.
 const PENDING_RESETS: usize = 20;
-/// Streams that may fail by errors of the peer before the connection is closed. This is h2's default.
+/// Number of streams that may be reset for protocol errors of the peer before the connection is closed. This is h2's
+/// default.
 const ERROR_RESETS: usize = 1024;
-/// Time limit for closing all connections during shutdown.
+/// Maximum time over which the closing of all connections is spread during shutdown.
 const SPREAD_LIMIT: Duration = Duration::from_secs(2);
-/// Longest pause between two connections.
+/// Maximum delay between closing one connection and the next during shutdown.
 const SPREAD_STEP: Duration = Duration::from_millis(1);
-/// Time limit for running calls during shutdown, and on a connection that has given way.
+/// Time that running calls get to finish during shutdown, or after their connection was evicted for a newer one.
 const GRACE: Duration = Duration::from_secs(5);
-/// A connection is idle after so long without a request. A client that needs it has sent the next one by then.
+/// A connection counts as idle after this long without a call or stream. A client that still needs it has sent its next
+/// request by then.
 const IDLE: Duration = Duration::from_secs(2);
 
 /// Serves until `stop`. Running calls then have 5 s to finish.
@@ -112,7 +114,7 @@ pub async fn serve<S: Service>(
     stop: CancellationToken,
 ) -> Result<(), BoxError> {
     let mut connections = JoinSet::new();
-    // Each token closes one connection, which owns it.
+    // Weak references to the tokens that close the connections. Each connection owns its token.
     let mut stops = Vec::new();
     loop {
         let transport = tokio::select! {
@@ -154,8 +156,8 @@ pub async fn serve<S: Service>(
     Ok(())
 }
 
-/// Closes the connections one after the other. The steps may be shorter than a sleep, which takes at least 1 ms. So it
-/// sleeps until absolute times, and some sleeps end at once.
+/// Closes the connections one after another, evenly spaced. The spacing may be below the timer's resolution of 1 ms, so
+/// this sleeps until absolute deadlines, some of which have already passed.
 async fn close_one_by_one(stops: &[Weak<CancellationToken>]) {
     let open: Vec<_> = stops.iter().filter_map(Weak::upgrade).collect();
     let (begun, count) = (Instant::now(), u32::try_from(open.len()).unwrap_or(u32::MAX).max(1));
@@ -175,7 +177,8 @@ struct Accepted {
     stop: Arc<CancellationToken>,
 }
 
-/// Not generic, so that [`run`] is compiled in this crate.
+/// Spawns the task of a connection. It is not generic, so that [`run`] is compiled in this crate and not in each
+/// service.
 fn start(
     connections: &mut JoinSet<()>,
     transport: Transport,
@@ -203,7 +206,7 @@ async fn run(transport: Transport, connection: Arc<dyn ErasedConnection>, accept
         let mut serving = pin!(builder(limits).serve_connection(io, service));
         let unneeded = until_unneeded(&accepted, &has_called).map(|()| None).boxed();
         let cut_off = until_cut_off(&accepted, &*connection, &has_called).map(Some).boxed();
-        // In a set, they are not polled again for each PING and message.
+        // `FuturesUnordered` polls these only when they are woken, and not on each PING and message.
         let mut reasons = FuturesUnordered::from_iter([unneeded, cut_off]);
         loop {
             tokio::select! {
@@ -232,9 +235,9 @@ async fn until_cut_off(accepted: &Accepted, connection: &dyn ErasedConnection, h
         biased;
         () = admitted.displaced() => End::Broken,
         () = connection.given_up() => End::Broken,
-        // A time limit, because a client can delay the orderly end for ever.
+        // An evicted connection gets a deadline, because a client can delay a graceful shutdown forever.
         () = admitted.has_given_way().then(|()| sleep(GRACE)) => End::Broken,
-        // Without this time limit, silent peers would keep their places.
+        // Without this timeout, peers that never send a request would occupy connection slots forever.
         false = sleep(limits.first_request).map(|()| has_called.load(Ordering::Relaxed)) => {
             tracing::debug!("connection closed: no request came");
             End::InOrder
@@ -242,7 +245,8 @@ async fn until_cut_off(accepted: &Accepted, connection: &dyn ErasedConnection, h
     }
 }
 
-/// Returns when the connection should close in order, so that a request that is on its way is still answered.
+/// Returns when the connection should shut down gracefully, so that a request in flight is still answered: the server
+/// stops, the connection is evicted, or it is idle and the service closes idle connections.
 async fn until_unneeded(accepted: &Accepted, has_called: &AtomicBool) {
     let Accepted { admitted, limits, unfinished, stop, .. } = accepted;
     let is_done = async {

@@ -1,7 +1,7 @@
-//! Counts the open connections of peers, and decides which idle one gives way to a new one at a limit.
+//! Counts the open connections of identified peers, and picks an idle one to evict when a new one would exceed a limit.
 //!
-//! Some sidecars open a connection for each attempt and never close it. Their attempts during an outage would otherwise
-//! keep them out after its end.
+//! Some sidecars open a connection for each attempt and never close it. Without eviction, the connections that they
+//! leak during an outage would lock them out afterwards.
 
 use std::collections::{BTreeSet, HashMap};
 use std::net::IpAddr;
@@ -11,20 +11,20 @@ use runtime::CancellationToken;
 
 use crate::pool::{Pool, Tenant};
 
-/// Limit for the connections that have given way, and are still closing. A client can delay that.
+/// Maximum number of evicted connections that are still closing. A client can delay the close.
 const CLOSING: usize = 4096;
 
-/// Connections with the same SPIFFE ID, if there is one, and the same address have a common limit.
+/// Identifies a peer by its SPIFFE ID, if it has one, and its address. The per-peer limit applies to each key.
 pub type Key = (Option<Arc<str>>, IpAddr);
 
-/// Later connections have higher ones.
+/// Sequence number of a connection. Newer connections have higher ones.
 pub type Id = u64;
 
 /// The limit that a new connection would exceed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Full {
     Peer,
-    /// With the number of its connections.
+    /// The tenant's share of all connections is used up. The value is the number of connections that it has.
     Tenant(usize),
 }
 
@@ -32,7 +32,7 @@ pub enum Full {
 struct Entry {
     key: Key,
     tenant: Tenant,
-    /// Cancelled when it has given way. It then counts as closing.
+    /// Cancelled when the connection is evicted. From then on it counts as closing, and not as open.
     displaced: CancellationToken,
 }
 
@@ -48,8 +48,9 @@ pub struct Open {
     closing: Pool,
     entries: HashMap<Id, Entry>,
     by_peer: HashMap<Key, OfPeer>,
-    /// The number of idle connections and the oldest of them, for each peer that has several. A single one may be
-    /// needed, as for a sidecar's calls to the scheduler, and gives way to no other peer.
+    /// The eviction candidates: for each peer with several idle connections, their number and the id of the oldest. A
+    /// peer's only idle connection is never evicted for another peer, because it may still be needed, for example for a
+    /// sidecar's calls to the scheduler.
     spare: BTreeSet<(usize, Id)>,
     next: Id,
 }
@@ -66,7 +67,7 @@ impl Open {
         Self { all: Pool::new(total), closing: Pool::new(CLOSING), entries, by_peer, spare, next }
     }
 
-    /// Without those that have given way.
+    /// Returns the number of open connections, not counting evicted ones that are still closing.
     pub fn count(&self) -> usize {
         self.all.taken()
     }
@@ -75,7 +76,8 @@ impl Open {
         self.all.used_ratio()
     }
 
-    /// Adds a connection, and cancels `displaced` when it must give way. `most`: the limit of its peer.
+    /// Adds a connection, evicting idle ones if a limit requires it. `most` is the maximum number of connections of its
+    /// peer. `displaced` is cancelled if this connection is evicted later.
     pub fn add(&mut self, key: Key, tenant: Tenant, most: usize, displaced: CancellationToken) -> Result<Id, Full> {
         if let Some(peer) = self.by_peer.get(&key).filter(|peer| peer.open >= most) {
             let oldest = peer.idle.first().copied();
@@ -108,7 +110,7 @@ impl Open {
         }
     }
 
-    /// `None` if too many are closing.
+    /// Evicts a connection. Returns `None`, and leaves it open, if too many evicted connections are still closing.
     fn displace(&mut self, id: Id) -> Option<()> {
         let Entry { key, tenant, displaced } = self.entries.get(&id)?;
         self.closing.take(tenant, 1).ok()?;

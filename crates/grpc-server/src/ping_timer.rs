@@ -1,5 +1,5 @@
-//! hyper's timer for PINGs. Those of many connections leave together, because to wake the process for each would cost
-//! as much as the PING.
+//! A coarse timer for hyper's keep-alive PINGs. It rounds deadlines so that many connections send their PINGs together,
+//! because waking the process for each one would cost as much as the PING itself.
 
 use std::pin::Pin;
 use std::sync::LazyLock;
@@ -8,7 +8,8 @@ use std::time::{Duration, Instant};
 use hyper::rt::{Sleep, Timer};
 use hyper_util::rt::TokioTimer;
 
-/// A timer ends at most so much earlier, and never later.
+/// Granularity of the timer. Deadlines are rounded down to it, so a timer may fire this much early, but is never
+/// postponed.
 const STEP: Duration = Duration::from_millis(25);
 static ORIGIN: LazyLock<Instant> = LazyLock::new(Instant::now);
 

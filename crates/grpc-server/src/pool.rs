@@ -1,20 +1,21 @@
-//! Divides a limited amount among namespaces.
+//! Shares a limited resource, such as connections or bytes, fairly among *tenants*. A tenant is a namespace, or the IP
+//! address of a peer without one.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
 
 use identity::{Namespace, Peer};
 
-/// Largest ratio of what a namespace has to what is free. A single namespace can have two thirds of the total. Each
-/// further one can have less, but something always remains free for a namespace that has nothing.
+/// A tenant may hold at most this multiple of what remains free. So a single tenant can have two thirds of the total.
+/// Each further one gets less, but something always remains for a tenant that has nothing yet.
 const SHARE: usize = 2;
 
-/// Peers that share a limited part of the total.
+/// A group of peers that share one quota.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum Tenant {
     /// The namespace in the certificates of the peers.
     Namespace(Namespace),
-    /// For peers without a certificate, or without a namespace in it.
+    /// The IP address of peers that have no certificate, or no namespace in it.
     Address(IpAddr),
 }
 
@@ -25,7 +26,7 @@ impl Tenant {
     }
 }
 
-/// A value for each tenant that uses one.
+/// A map with one value per tenant, which exists only while it is in use.
 pub type PerTenant<V> = client_limits::InUse<Tenant, V>;
 
 #[derive(Debug)]
@@ -44,7 +45,8 @@ impl Pool {
         self.taken
     }
 
-    /// How much of the total is taken, or of the share of a tenant if that is more. A tenant is refused at 1.
+    /// Returns the utilization from 0 to 1, either of the whole pool or of the largest tenant's share, whichever is
+    /// higher. At 1, that tenant is refused.
     #[expect(clippy::cast_precision_loss, reason = "the amounts are far below 2^52")]
     pub fn used_ratio(&self) -> f64 {
         let held = self.by_tenant.values().copied().max().unwrap_or_default();
@@ -53,7 +55,7 @@ impl Pool {
         of_share.max(self.taken as f64 / self.total as f64).min(1.0)
     }
 
-    /// Fails if the tenant would have more than its share. The error is the amount that it already has.
+    /// Reserves `amount` for the tenant. Fails if that would exceed its share, with the amount that it already holds.
     pub fn take(&mut self, tenant: &Tenant, amount: usize) -> Result<(), usize> {
         if amount == 0 {
             return Ok(());

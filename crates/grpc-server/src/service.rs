@@ -1,4 +1,4 @@
-//! What a service implements to be served.
+//! The traits that a gRPC service implements to run on this server.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -33,13 +33,13 @@ pub trait Connection: Send + Sync + 'static {
         request: Request<RequestBody>,
     ) -> impl Future<Output = Response<Self::Body>> + Send + 'static;
 
-    /// Returns when the service gives the connection up. It is then closed at once, also if calls are running, and ends
-    /// as [`End::Broken`]. By default it is never given up.
+    /// Resolves when the service wants to abort the connection. The server then closes it immediately, even if calls
+    /// are running, and reports [`End::Broken`]. By default it never resolves.
     fn given_up(&self) -> impl Future<Output = ()> + Send {
         std::future::pending()
     }
 
-    /// A time that the server renews whenever the peer sends something. By default there is none.
+    /// Returns a timestamp that the server should update whenever the peer sends something. `None` by default.
     fn last_read(&self) -> Option<LastRead> {
         None
     }

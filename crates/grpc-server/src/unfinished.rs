@@ -1,8 +1,8 @@
-//! Limits the unfinished requests of each namespace: calls without an answer, and open streams.
+//! Limits each namespace's *unfinished* requests, which are calls in flight and open streams.
 //!
-//! Each needs memory, even if nothing is sent, and a client may have many on each of many connections. The first ones
-//! of a connection are free: they do not count, and are accepted in any case. So a hostile pod cannot cause the refusal
-//! of other sidecars' streams. Some sidecars would repeat such a stream without a pause, and others would exit.
+//! Each needs memory even while nothing is sent, and a client may have many on each of many connections. The first few
+//! of a connection are exempt from the limit, so a hostile pod cannot get the streams of other sidecars refused. Some
+//! sidecars would retry a refused stream without backoff, and others would exit.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +19,7 @@ use crate::pool::{Pool, Tenant};
 #[derive(Debug)]
 pub struct UnfinishedRequests {
     of_connection: Mutex<usize>,
-    /// Signals that the first one has begun, or the last one has ended.
+    /// Notified when the connection's number of unfinished requests rises from zero, or falls to zero.
     turned: Notify,
     free: usize,
     pool: Arc<Mutex<Pool>>,
@@ -36,7 +36,8 @@ impl UnfinishedRequests {
         Self { of_connection: Mutex::new(0), turned: Notify::new(), free, pool, tenant: Tenant::of(peer), counters }
     }
 
-    /// Counts a request until the result is dropped. The error is the answer if the namespace has too many.
+    /// Counts a request until the returned guard is dropped. If the namespace is at its limit, returns the status to
+    /// answer with.
     pub fn begin(self: &Arc<Self>) -> Result<Unfinished, Status> {
         let mut of_connection = self.of_connection.lock();
         if *of_connection >= self.free && self.pool.lock().take(&self.tenant, 1).is_err() {
@@ -50,7 +51,7 @@ impl UnfinishedRequests {
         Ok(Unfinished(Arc::clone(self)))
     }
 
-    /// Returns when the connection has had no request for this long.
+    /// Returns once the connection has had no unfinished request for `time`.
     pub async fn until_none_for(&self, time: Duration) {
         loop {
             if *self.of_connection.lock() > 0 {
@@ -81,8 +82,8 @@ impl Drop for Unfinished {
     }
 }
 
-/// Answers a refused request. Workflows repeat a call only after few codes
-/// (docs/compatibility/scheduler.md#what-sidecars-do).
+/// Returns the status for a refused request. It is `Unavailable`, one of the few codes after which workflows retry a
+/// call (docs/compatibility/scheduler.md#what-sidecars-do).
 pub fn refusal() -> Status {
     Status::unavailable("namespace has too many unfinished requests")
 }

@@ -1,4 +1,4 @@
-//! Counts and logs what a newer sidecar has sent, and this release does not know.
+//! Counts and logs messages from newer sidecars that this release does not understand.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,7 +7,7 @@ use client_limits::log_limiter::{LogLimiter, cut};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::registry::Registry;
 
-/// Clones share the count.
+/// A counter of ignored messages, with a rate-limited warning. Clones share both.
 #[derive(Debug, Clone)]
 pub struct UnknownMessages {
     count: Counter,
@@ -27,7 +27,7 @@ impl UnknownMessages {
         registry.register("unknown_messages", help, self.count.clone());
     }
 
-    /// Counts one, and warns once an hour for each app.
+    /// Counts an ignored message or field, which `what` describes. Warns at most once an hour for each app and `what`.
     pub fn ignore(&self, what: &str, namespace: &str, app_id: &str) {
         self.count.inc();
         let (namespace, app_id) = (cut(namespace), cut(app_id));

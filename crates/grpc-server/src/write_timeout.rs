@@ -18,7 +18,7 @@ use crate::LastRead;
 pub struct WriteTimeout {
     transport: Transport,
     limit: Duration,
-    /// Set while the peer accepts nothing.
+    /// The timer for `limit`, which runs while a write is blocked.
     overdue: Option<Pin<Box<Sleep>>>,
     last_read: Option<LastRead>,
 }
