@@ -12,30 +12,32 @@ use proto::scheduler::v1::{StoredCounter, StoredJob};
 use super::frames::FileError;
 use super::upstream::Record;
 
-/// Parts of the first message: the name of the struct, and of its two fields.
+/// Byte strings by which an export is recognized. Its first gob message must contain these names of the struct and its
+/// two fields.
 const NAMES: [&[u8]; 3] = [b"\x0aExportFile", b"\x02\x01\x04Jobs", b"\x08Counters"];
-/// Size limit of a type's definition, a key or a counter. Keys of jobs have at most 512 bytes.
+/// Maximum size in bytes of a type definition, a key or a counter. Keys of jobs have at most 512 bytes.
 const MAX_SMALL: u64 = 4 << 10;
-/// gRPC cannot have sent the CLI a longer record.
+/// Maximum size of a job's record, in bytes. The `dapr` CLI got the records over gRPC, which cannot carry a larger one.
 const MAX_JOB: u64 = 1 << 31;
 
-/// The records of an export. The counters are in memory, and the jobs are read one by one.
+/// A reader of an export. It holds all counters, which record each job's progress, in memory, and streams the jobs.
 pub struct Export<R> {
     input: Gob<R>,
-    /// By the names of their jobs.
+    /// The encoded counters, by job name.
     counters: HashMap<Vec<u8>, Vec<u8>>,
     unread_jobs: u64,
 }
 
 impl<R: Read + Seek> Export<R> {
-    /// Checks the structure of the whole file. Fails with [`FileError::Foreign`] if it is no export.
+    /// Opens an export, and checks the structure of the whole file. Fails with [`FileError::Foreign`] if the file is
+    /// not an export.
     pub fn open(mut input: R) -> Result<Self, FileError> {
         let size = input.seek(std::io::SeekFrom::End(0))?;
         input.rewind()?;
         let mut input = Gob { input: BufReader::new(input), position: 0, size };
         input.skip_to_value()?;
         let (mut field, mut counters, mut jobs) = (0_u64, HashMap::new(), (0, 0));
-        // Each field begins with the distance to the previous one.
+        // In gob, each field of a struct begins with the difference between its number and that of the previous field.
         while let distance @ 1.. = input.number()? {
             field = field.saturating_add(distance);
             let count = input.number()?;
@@ -68,7 +70,7 @@ impl<R: Read + Seek> Export<R> {
 struct Gob<R> {
     input: BufReader<R>,
     position: u64,
-    /// Of the whole file.
+    /// Size of the whole file, in bytes.
     size: u64,
 }
 
@@ -87,7 +89,7 @@ impl<R: Read + Seek> Gob<R> {
         }
         self.bytes("the type of the maps", MAX_SMALL)?;
         self.length("the value", u64::MAX)?;
-        // The number of its type.
+        // Skip the value's type id.
         self.number().map(drop)
     }
 
@@ -103,7 +105,7 @@ impl<R: Read + Seek> Gob<R> {
         Ok((name, counter))
     }
 
-    /// A key without its folder.
+    /// Reads an etcd key, and returns it without the prefix `folder`.
     fn name(&mut self, folder: &str) -> Result<Vec<u8>, FileError> {
         let key = self.bytes("a key", MAX_SMALL)?;
         let fault = || format!("the key {:?} does not begin with {folder}", String::from_utf8_lossy(&key));
@@ -115,7 +117,8 @@ impl<R: Read + Seek> Gob<R> {
         self.take(length)
     }
 
-    /// The file has that many further bytes.
+    /// Reads a length prefix, and checks that it is at most `most` and that the file has that many bytes left. `of`
+    /// names the item in error messages.
     fn length(&mut self, of: &str, most: u64) -> Result<u64, FileError> {
         match self.number()? {
             length if length > most => Err(self.damaged(format!("{of} has {length} bytes, allowed are {most}"))),
@@ -124,7 +127,8 @@ impl<R: Read + Seek> Gob<R> {
         }
     }
 
-    /// A number below 128 is one byte. A larger one is the negated count of its bytes, and those in big-endian order.
+    /// Reads an unsigned integer in gob's encoding. A value below 128 is a single byte. A larger one is its negated
+    /// byte count, followed by its bytes in big-endian order.
     fn number(&mut self) -> Result<u64, FileError> {
         match self.take(1)?[0] {
             small @ ..0x80 => Ok(small.into()),

@@ -1,7 +1,8 @@
-//! The outer layer of a backup: bytes in compressed frames with checksums.
+//! The container format of a backup, which splits a byte stream into compressed frames with checksums.
 //!
-//! The file begins with [`MAGIC`] and the number of its format. Each frame is the length of its body, the XXH3 of the
-//! body with the number of the frame as the seed, and the body: one LZ4 block. Numbers are big-endian.
+//! The file begins with [`MAGIC`] and the format version. Each frame consists of the length of its body, an XXH3
+//! checksum of the body that is seeded with the frame's sequence number, and the body, which is one LZ4 block. Numbers
+//! are big-endian.
 
 use std::io::{self, Read, Write};
 
@@ -10,9 +11,9 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 const MAGIC: &[u8] = b"Dapr scheduler backup\n";
 const FORMAT: u32 = 1;
-/// Largest size of a frame before it is compressed.
+/// Maximum size of a frame's data before compression, in bytes.
 const FRAME: usize = 256 << 10;
-/// The same afterwards. LZ4 lengthens nothing by more.
+/// Maximum size of a frame's body after compression, in bytes. It allows for LZ4 expanding incompressible data.
 const MAX_BODY: usize = FRAME + FRAME / 8;
 
 /// Why a backup cannot be read.
@@ -53,7 +54,7 @@ impl<W: Write> Write for FrameWriter<W> {
         Ok(taken)
     }
 
-    /// Ends the frame.
+    /// Compresses and writes the current frame, and starts a new one.
     fn flush(&mut self) -> io::Result<()> {
         let body = block::compress(&self.frame);
         let length = u32::try_from(body.len()).map_err(io::Error::other)?;
@@ -65,7 +66,7 @@ impl<W: Write> Write for FrameWriter<W> {
     }
 }
 
-/// Returns no byte before its frame has passed the check.
+/// Reads the byte stream back from the frames. It returns no data of a frame before that frame's checksum is verified.
 pub struct FrameReader<R> {
     input: R,
     /// Bytes that were read from `input`.
@@ -114,7 +115,7 @@ impl<R: Read> FrameReader<R> {
         })
     }
 
-    /// Fails if anything follows.
+    /// Checks that the input is exhausted, and fails if any data is left.
     pub fn end(&mut self) -> Result<(), FileError> {
         let is_at_end = self.taken == self.frame.len() && self.read_up_to(1)?.is_empty();
         if is_at_end { Ok(()) } else { Err(self.damaged("more follows after its end")) }
@@ -144,7 +145,7 @@ impl<R: Read> FrameReader<R> {
         self.read_up_to(N)?.try_into().map_err(|_| FileError::Truncated(self.position))
     }
 
-    /// Returns fewer bytes only at the end of the input.
+    /// Reads `length` raw bytes from the input, or fewer if it ends first.
     fn read_up_to(&mut self, length: usize) -> io::Result<Vec<u8>> {
         let mut bytes = Vec::with_capacity(length);
         self.position += self.input.by_ref().take(length as u64).read_to_end(&mut bytes)? as u64;

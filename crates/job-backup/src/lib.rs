@@ -1,5 +1,5 @@
-//! The file with the scheduler's jobs, which the scheduler and `kubectl dapr restore` read, and the exports of
-//! the `dapr` CLI.
+//! Reads the two kinds of files from which the scheduler's jobs can be restored: this project's backups, and exports of
+//! upstream's `dapr` CLI. The scheduler and `kubectl dapr restore` both use this crate.
 
 #![allow(missing_docs, reason = "only these two programs use this library")]
 

@@ -1,8 +1,9 @@
-//! The jobs in a backup, which are inside of its frames.
+//! Decodes the jobs in a backup, from the byte stream that its compressed frames hold.
 //!
-//! Each job is the length of its description, the length of its content, the description and the content. The
-//! description is a `daprcp.jobs.v1.Job` with its progress, without content and version. After the last job come a
-//! zero and the number of jobs. Numbers have eight bytes and are big-endian.
+//! Each job is stored as the length of its description, the length of its content, the description, and the content.
+//! The description is a `daprcp.jobs.v1.Job` with its progress, but without content and version. The content is the
+//! job's data and metadata. After the last job come a zero and the number of jobs. Numbers have eight bytes and are
+//! big-endian.
 
 use std::io::Read;
 
@@ -11,9 +12,10 @@ use proto::jobs::v1::Job;
 
 use super::frames::{FileError, FrameReader};
 
-/// A description has been a part of a log entry.
+/// Maximum size of a job's description, in bytes. A description was once part of a Raft log entry, which has the same
+/// limit.
 const MAX_DESCRIPTION: usize = 4 << 20;
-/// The largest value of `--max-job-size`.
+/// Maximum size of a job's content, in bytes. It equals the largest allowed value of `--max-job-size`.
 const MAX_CONTENT: usize = 1 << 30;
 
 /// Reads the jobs of a backup one by one.
@@ -29,7 +31,8 @@ impl<R: Read> Reader<R> {
         Ok(Self { frames: FrameReader::begin(input)?, unread: 0, count: 0 })
     }
 
-    /// The next job without its content. `None` once, at the end of a complete backup.
+    /// Returns the next job without its content, skipping any unread content of the previous one. Returns `None` at the
+    /// end of a complete backup, and must not be called again after that.
     pub fn next_job(&mut self) -> Result<Option<Job>, FileError> {
         self.frames.take(std::mem::take(&mut self.unread), |_| ())?;
         let length = self.length("the description of a job", MAX_DESCRIPTION)?;
@@ -43,17 +46,18 @@ impl<R: Read> Reader<R> {
         Job::decode(&*description).map(Some).map_err(|error| self.damaged(error.to_string()))
     }
 
-    /// Of the last job.
+    /// Returns the size in bytes of the content of the job that [`Self::next_job`] returned last, or 0 once it has been
+    /// read.
     pub fn content_size(&self) -> usize {
         self.unread
     }
 
-    /// The buffer must have [`Self::content_size`].
+    /// Reads the current job's content into `buffer`, which must hold at least [`Self::content_size`] bytes.
     pub fn read_content(&mut self, buffer: &mut [u8]) -> Result<(), FileError> {
         self.frames.fill(&mut buffer[..std::mem::take(&mut self.unread)])
     }
 
-    /// The jobs so far.
+    /// Returns the number of jobs read so far.
     pub fn count(&self) -> u64 {
         self.count
     }

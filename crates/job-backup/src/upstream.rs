@@ -1,4 +1,5 @@
-//! The jobs of a backup as upstream's scheduler stores them (docs/compatibility/scheduler.md#records).
+//! Converts the jobs of a backup to the records that upstream's scheduler stores in etcd
+//! (docs/compatibility/scheduler.md#records).
 
 use std::io::Read;
 
@@ -15,13 +16,14 @@ use proto::scheduler::v1::{
 use super::frames::FileError;
 use super::reader::Reader;
 
-/// The type of a stored job's metadata.
+/// The protobuf type URL of a stored job's metadata.
 pub const METADATA: &str = "type.googleapis.com/dapr.proto.scheduler.v1.JobMetadata";
 
-/// A job in upstream's etcd. Users keep files of these, so the numbers of the fields must stay.
+/// A job as upstream stores it in etcd: its key, the encoded job, and the encoded counter with its progress. Users keep
+/// files of these records, so the field numbers must not change.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct Record {
-    /// The key below `dapr/jobs/` and `dapr/counters/`.
+    /// The job's etcd key, without the prefix `dapr/jobs/` or `dapr/counters/`.
     #[prost(bytes = "vec", tag = "1")]
     pub name: Vec<u8>,
     #[prost(bytes = "vec", tag = "2")]
@@ -31,7 +33,8 @@ pub struct Record {
 }
 
 impl Record {
-    /// The next job. `partition_id` should be random, because it chooses the replica that runs the job.
+    /// Reads the next job of a backup and converts it. `partition_id` should be random, because upstream uses it to
+    /// choose the replica that runs the job.
     pub fn read(reader: &mut Reader<impl Read>, partition_id: u64) -> Result<Option<Self>, FileError> {
         let Some(job) = reader.next_job()? else { return Ok(None) };
         let mut content = vec![0; reader.content_size()];

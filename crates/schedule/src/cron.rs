@@ -1,4 +1,5 @@
-//! Finds the next time at which the wall clock of a time zone matches six fields.
+//! Computes the next time at which a cron expression matches the wall clock of its time zone. The six fields are
+//! second, minute, hour, day of the month, month and weekday.
 
 use jiff::Timestamp;
 use jiff::civil::{Date, DateTime, Time};
@@ -10,7 +11,7 @@ use crate::error::ScheduleError;
 const MONTHS: [&str; 12] = ["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"];
 const WEEKDAYS: [&str; 7] = ["sun", "mon", "tue", "wed", "thu", "fri", "sat"];
 
-/// In the order of the fields.
+/// The valid values of second, minute, hour, day of the month, month and weekday.
 const RANGES: [Range; 6] = [
     Range { first: 0, last: 59, names: &[] },
     Range { first: 0, last: 59, names: &[] },
@@ -20,7 +21,8 @@ const RANGES: [Range; 6] = [
     Range { first: 0, last: 6, names: &WEEKDAYS },
 ];
 
-/// Every date occurs within this many years: between 2096 and 2104 there is no 29 February.
+/// How many years ahead to search for a match. Every valid date occurs within this span; the longest gap is that of 29
+/// February, from 2096 to 2104.
 const YEARS: i16 = 8;
 
 /// A cron schedule in a time zone.
@@ -68,7 +70,7 @@ impl Cron {
         }
     }
 
-    /// The first match without clock changes.
+    /// Returns the first matching local time at or after `from`, ignoring clock changes. Gives up after `last_year`.
     fn next_local(&self, from: DateTime, last_year: i16) -> Option<DateTime> {
         let (mut date, mut time) = (from.date(), from.time());
         while date.year() <= last_year {
@@ -85,7 +87,8 @@ impl Cron {
         None
     }
 
-    /// If one of the two fields is `*`, both must match; otherwise one match is enough.
+    /// Whether `date` matches the day-of-month and weekday fields. If either field is `*` or `?`, both must match.
+    /// Otherwise one match is enough.
     fn has_day(&self, date: Date) -> bool {
         let (day, weekday) = (self.day.has(date.day()), self.weekday.has(date.weekday().to_sunday_zero_offset()));
         if self.day.is_any || self.weekday.is_any { day && weekday } else { day || weekday }

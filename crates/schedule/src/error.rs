@@ -1,4 +1,4 @@
-//! Why a schedule is invalid, in upstream's words.
+//! Errors from parsing a schedule. Their messages follow those of upstream's Go scheduler.
 
 use literals::duration::ParseDurationError;
 
@@ -11,7 +11,7 @@ pub enum ScheduleError {
     Empty,
     #[error("timezone prefix {0} is not followed by a schedule")]
     OnlyTimeZone(String),
-    /// Names of time zones are case-sensitive.
+    /// The time zone is unknown. Its name is case-sensitive.
     #[error("provided bad location {0}: unknown time zone {0}")]
     UnknownTimeZone(String),
     #[error("timezone is not supported for @every schedules: {0}")]
@@ -31,7 +31,7 @@ pub enum ScheduleError {
 }
 
 impl ScheduleError {
-    /// Whether the prefix with the time zone is the reason.
+    /// Whether the error is caused by the `TZ=` or `CRON_TZ=` prefix.
     pub fn is_of_time_zone(&self) -> bool {
         matches!(self, Self::OnlyTimeZone(_) | Self::UnknownTimeZone(_) | Self::IntervalInTimeZone(_))
     }

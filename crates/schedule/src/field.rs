@@ -2,7 +2,8 @@
 
 use std::num::ParseIntError;
 
-/// Why a field is invalid. `text` is the invalid item of its list.
+/// Why a cron field is invalid. A field is a comma-separated list, and the text in an error is the offending item or
+/// number.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FieldError {
     #[error("failed to parse int from {text}: {reason}")]
@@ -25,7 +26,7 @@ pub enum FieldError {
 pub(super) struct Range {
     pub first: u64,
     pub last: u64,
-    /// Names of the values from the first on, in lower case.
+    /// Lower-case names that may be used instead of numbers, such as `jan`. The first name stands for `first`.
     pub names: &'static [&'static str],
 }
 
@@ -42,16 +43,17 @@ fn number(text: &str) -> Result<u64, FieldError> {
     text.parse().map_err(|reason| FieldError::Number { text: text.into(), reason })
 }
 
-/// The values of a field, all below 64.
+/// The values that a field matches, as a bit set. All values are below 64.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Field {
     bits: u64,
-    /// Whether `*` or `?` is in its list, without a step.
+    /// Whether the field has the wildcard `*` or `?`, without a step above 1.
     pub is_any: bool,
 }
 
 impl Field {
-    /// Parses a list. Empty items are ignored, so a field may have no values.
+    /// Parses a comma-separated list of values, ranges and steps, such as `1,10-20/5`. Empty items are ignored, so a
+    /// field may match nothing.
     pub fn parse(text: &str, range: &Range) -> Result<Self, FieldError> {
         let mut field = Self::default();
         for item in text.split(',').filter(|item| !item.is_empty()) {
@@ -98,7 +100,7 @@ impl Field {
         (self.bits >> value) & 1 == 1
     }
 
-    /// The first value that is not less than `least`.
+    /// Returns the smallest matching value that is at least `least`.
     pub fn first_from(self, least: i8) -> Option<i8> {
         (least..64).find(|value| self.has(*value))
     }

@@ -1,7 +1,8 @@
-//! When a job recurs: six cron fields, a descriptor, or a fixed interval.
+//! Parses the schedule of a recurring job, and computes its *ticks*, the times at which it is due. A schedule is a cron
+//! expression with six fields, a descriptor such as `@daily`, or a fixed interval such as `@every 5m`.
 //!
-//! Grammar, error texts and ticks are upstream's. Crates for cron accept other grammars, with `L`, `W`, `#` or 7 for
-//! Sunday, and combine the two fields for days by other rules.
+//! The grammar, the error messages and the ticks match upstream's Go scheduler. Existing cron crates accept more
+//! syntax, such as `L`, `W`, `#` or 7 for Sunday, and combine day of the month and weekday by other rules.
 //!
 //! ```
 //! let nightly = schedule::Schedule::parse("TZ=Europe/Berlin 0 30 3 * * *")?;
@@ -24,13 +25,14 @@ use cron::Cron;
 pub use error::ScheduleError;
 pub use field::FieldError;
 
-/// A job that has missed more ticks continues from now. Fewer are delivered one after another.
+/// Maximum number of missed ticks that a job catches up on, one after another. If it has missed more, it skips them and
+/// continues from the current time.
 pub const MAX_MISSED: usize = 100;
 
 /// When a job recurs.
 #[derive(Clone, Debug)]
 pub enum Schedule {
-    /// After a fixed interval, which may be zero or negative.
+    /// At a fixed interval, which may be zero or negative.
     Every(GoDuration),
     /// When the wall clock of a time zone matches the fields.
     Cron(Box<Cron>),
@@ -55,7 +57,8 @@ impl Schedule {
         Self::parse_in(zone, schedule)
     }
 
-    /// Like [`Self::parse`] without the prefix for a time zone, so that the caller does not link the database of zones.
+    /// Like [`Self::parse`], but always in UTC and without support for the `TZ=` prefix. A program that uses only this
+    /// function does not link the time zone database.
     pub fn parse_utc(text: &str) -> Result<Self, ScheduleError> {
         Self::parse_in(TimeZone::UTC, text)
     }
@@ -79,8 +82,8 @@ impl Schedule {
         Cron::parse(zone, fields).map(|cron| Self::Cron(Box::new(cron)))
     }
 
-    /// The tick after `last`; `None` if there is none. After more than [`MAX_MISSED`] missed ticks it is the first one
-    /// after `now`.
+    /// Returns the tick after `last`, or `None` if there is none. If more than [`MAX_MISSED`] ticks have been missed by
+    /// `now`, returns the first tick after `now` instead.
     pub fn next(&self, last: Timestamp, now: Timestamp) -> Option<Timestamp> {
         match self {
             Self::Every(interval) => {
@@ -103,7 +106,7 @@ impl Schedule {
     }
 }
 
-/// Looks a time zone up in the built-in database, which does not depend on the image.
+/// Looks up a time zone in the database that is compiled in, so that the result does not depend on the container image.
 fn time_zone(name: &str) -> Option<TimeZone> {
     if matches!(name, "" | "UTC" | "Local") {
         return Some(TimeZone::UTC);
