@@ -1,4 +1,5 @@
-//! The clock of the service. `core` never reads one.
+//! The monotonic clock whose readings are passed to the state machines in `core`, which never read a clock themselves.
+//! Tests and simulations can shift it.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -8,15 +9,16 @@ use tokio::time::Instant;
 
 use crate::core::Moment;
 
-/// Time of the clock when the process starts: 100 years. Streams may be older than the process that leads, and the time
-/// when they were opened or locked must not be cut off at zero.
+/// Reading of the clock when the process starts: 100 years after zero. A leader learns of streams that were opened or
+/// locked before its own process started, and those times must not be clamped to zero.
 const START: Moment = Moment::at(Duration::from_hours(876_000));
 
 /// Monotonic time. Follows tokio's clock, so that tests can pause it.
 #[derive(Clone, Debug)]
 pub struct Clock {
     origin: Instant,
-    /// Microseconds ahead of tokio's clock. In a simulation each replica has its own clock.
+    /// Offset from the time since `origin`, in microseconds. It begins at [`START`], and simulations shift it
+    /// separately for each replica.
     ahead: Arc<AtomicI64>,
 }
 
@@ -30,7 +32,7 @@ impl Clock {
         self.now() - START
     }
 
-    /// Moves this clock and its clones forward.
+    /// Makes this clock and its clones jump forward by `length`.
     pub fn leap(&self, length: Duration) {
         self.ahead.fetch_add(micros(length), Ordering::Relaxed);
     }
@@ -46,7 +48,8 @@ impl Clock {
         Moment::at((self.origin.elapsed() + forward).saturating_sub(Duration::from_micros(back)))
     }
 
-    /// When tokio's clock shows `moment`, unless this clock leaps before.
+    /// The tokio instant at which this clock will reach `moment`, unless it is shifted before. For a past moment it is
+    /// now.
     pub fn instant(&self, moment: Moment) -> Instant {
         Instant::now() + (moment - self.now())
     }

@@ -1,4 +1,5 @@
-//! What the hub needs of Raft: who leads, the replicated state, and a way to change it.
+//! What actor placement needs of Raft: who leads, the replicated state, and a way to change it. That state consists
+//! of *ledgers*, each of which has the table of actor hosts of one namespace.
 
 use std::sync::Arc;
 
@@ -16,7 +17,8 @@ pub struct Consensus {
 }
 
 impl Consensus {
-    /// The caller must send each change of the leadership, see [`Consensus::describe`].
+    /// Also returns the sender behind `leadership`. The caller must publish each change of Raft's leadership through
+    /// it, converted by [`Consensus::describe`].
     pub fn new(node: Node, log: impl Log) -> (Self, watch::Sender<Leadership>) {
         let (changes, leadership) = watch::channel(Leadership::default());
         (Self { node, log: Arc::new(log), leadership }, changes)
@@ -26,7 +28,7 @@ impl Consensus {
         &self.node
     }
 
-    /// Value of `--id`.
+    /// The name of this replica, which is the value of `--id`.
     pub fn name(&self) -> &str {
         &self.node.member().name
     }
@@ -52,7 +54,7 @@ impl Consensus {
         self.node.propose(self.log.entry(&record)).await
     }
 
-    /// Raft's leadership, with the replicated state if this replica leads.
+    /// Converts Raft's leadership into a [`Leadership`], adding a copy of the replicated state if this replica leads.
     pub fn describe(&self, leadership: raft::Leadership) -> Leadership {
         match leadership {
             raft::Leadership::Unknown => Leadership::Unknown,
@@ -75,7 +77,8 @@ pub enum Leadership {
         /// Replicated state at the start of the term.
         ledgers: Arc<Ledgers>,
     },
-    /// Upstream's placement leads, so this replica must not have streams.
+    /// Upstream's placement (the Go implementation) leads, as during a rollback, so this replica must not serve
+    /// sidecars.
     Upstream,
 }
 

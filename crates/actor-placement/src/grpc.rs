@@ -1,4 +1,4 @@
-//! The gRPC service for sidecars.
+//! The gRPC service to which sidecars connect to report their actor types and to receive the table of actor hosts.
 
 mod absences;
 mod admission;

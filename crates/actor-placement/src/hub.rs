@@ -1,28 +1,29 @@
-//! The hub: one task that has the streams of this replica and, while this replica leads, decides about those of all
-//! replicas.
+//! The hub: one task that owns the sidecar streams of this replica and, while this replica leads, decides about the
+//! streams of all replicas.
 //!
-//! It never waits for a peer: orders go into bounded queues, and Raft proposals run in tasks of their own. Streams
-//! belong to the replica that carries them and survive a change of leaders. The state machines exist only on the
-//! leader; a new leader restores them from the replicated state. On a follower, the hub forwards the messages of its
-//! streams to the leader over a *link*.
+//! It never waits for a peer: *orders* (LOCK, UPDATE, UNLOCK) go into bounded queues, and Raft proposals run in tasks
+//! of their own. Streams belong to the replica that the sidecar is connected to, and survive a change of leaders. The
+//! state machines of the namespaces exist only on the leader; a new leader restores them from the replicated state. On
+//! a follower, the hub forwards the messages of its streams to the leader over a *link*. A replica may keep streams
+//! only while it has a *lease*, which a leader with a quorum renews.
 //!
-//! One namespace cannot hold up the others for long: the size of messages and tables is bounded, so each input takes
-//! microseconds, and links and namespaces have their own places in the queues. Leases are checked before everything
-//! that can wait.
+//! One namespace cannot delay the others for long: the size of messages and tables is bounded, so each input takes
+//! microseconds, and links and namespaces have their own shares of the input queues. Leases are checked before
+//! everything that can wait.
 //!
-//! | module | has | on |
+//! | module | contains | runs on |
 //! |---|---|---|
 //! | `input` | inputs of the hub | every replica |
 //! | `inbox` | queues of inputs, and the handles that fill them | every replica |
-//! | `local_streams` | streams that this replica carries, their queues and lease | every replica |
-//! | `translator` | what streams of the scheduler's protocol were sent | every replica |
+//! | `local_streams` | this replica's streams, their send queues, and its lease | every replica |
+//! | `translator` | the translation of orders into the scheduler's protocol | every replica |
 //! | `gate` | which protocols may be served | every replica |
 //! | [`messages`] | messages between followers and the leader | every replica |
-//! | `suspension` | detects that the process was suspended | every replica |
-//! | `context` | what the others share | every replica |
+//! | `suspension` | the detection of a suspended process | every replica |
+//! | `context` | options and handles that the other modules share | every replica |
 //! | `uplink` | the link to the leader | followers |
-//! | `forwarder` | forwards messages to the leader, and carries out its orders | followers |
-//! | `coordinator` | carries out what the state machines decide | the leader |
+//! | `forwarder` | the forwarding of messages to the leader, and of its orders to sidecars | followers |
+//! | `coordinator` | the execution of the state machines' commands | the leader |
 //! | `namespaces` | state machines and their deadlines | the leader |
 //! | `followers` | links to the followers | the leader |
 
@@ -76,10 +77,10 @@ pub struct Hub {
     gate: watch::Receiver<Gate>,
     inbox: Inbox,
     suspensions: SuspensionWatch,
-    /// The process stops. It accepts no streams, and a leader hands its leadership over.
+    /// Whether the process is shutting down. It then accepts no new streams, and a leader transfers its leadership.
     leaving: bool,
     local: LocalStreams,
-    /// While this replica leads.
+    /// The leader's state. `None` while this replica does not lead.
     coordinator: Option<Coordinator>,
     forwarder: Forwarder,
 }
@@ -120,8 +121,8 @@ impl Hub {
                     self.follow_leadership();
                 }
                 Ok(()) = self.gate.changed() => self.follow_gate(),
-                // Comes before the inputs, so that leases are checked on time; four times a second, it does not delay
-                // them.
+                // Has priority over the inputs, so that leases are checked on time. It runs only four times a second,
+                // so it cannot starve them.
                 _ = checks.tick() => self.check(),
                 Some(done) = Coordinator::next_proposed(self.coordinator.as_mut()) => {
                     self.proposed(done?);
@@ -140,6 +141,7 @@ impl Hub {
         Ok(())
     }
 
+    /// Periodic work, every [`CHECK_INTERVAL`]: renews and checks leases, drops silent links, and updates gauges.
     fn check(&mut self) {
         let now = self.context.clock.now();
         self.notice_suspension(now);
@@ -157,16 +159,16 @@ impl Hub {
         self.show_gauges(now);
     }
 
-    /// While this replica leads: what decides, and the streams that it carries itself.
+    /// The coordinator and this replica's own streams, if this replica leads.
     ///
-    /// `None` while leadership is being handed over. Raft commits no more tables then, so a sidecar that got a LOCK
-    /// would stay blocked until the next leader sends a table. That leader may already act.
+    /// Also `None` while leadership is being transferred. Raft commits no more tables then, so a sidecar that got a
+    /// LOCK would stay blocked until the next leader sends a table. And that leader may already be active.
     fn leading(&mut self) -> Option<(&mut Coordinator, &mut LocalStreams)> {
         let coordinator = if self.leaving { None } else { self.coordinator.as_mut() };
         Some((coordinator?, &mut self.local))
     }
 
-    /// Extends the deadlines of sidecars if the process was suspended or its clock leapt.
+    /// Extends the deadlines of sidecars if the process was suspended or its clock jumped forward.
     fn notice_suspension(&mut self, now: Moment) {
         if let Some(gap) = self.suspensions.check(now) {
             self.context.metrics.pauses.inc();
@@ -177,7 +179,7 @@ impl Hub {
         }
     }
 
-    /// A leader's own streams have a lease too. It expires when a majority no longer confirms that this node leads.
+    /// Renews the leader's lease for its own streams, as long as a quorum confirms that it leads.
     fn renew_own_lease(&mut self, now: Moment) {
         let leads = self.coordinator.is_some() && self.context.consensus.node().leads_until().is_some();
         if leads && self.suspensions.is_up_to_date(now) {
@@ -185,7 +187,7 @@ impl Hub {
         }
     }
 
-    /// Ends all streams if the lease has expired.
+    /// Ends all streams of this replica if its lease and the grace period after it have expired.
     fn end_without_lease(&mut self, now: Moment) {
         let replica = self.context.me();
         if self.local.end_without_lease(now)
@@ -196,7 +198,7 @@ impl Hub {
     }
 
     fn follow_leadership(&mut self) {
-        // The leadership may be from before a suspension.
+        // Check for a suspension first, because the leadership value may date from before it.
         let now = self.check_clock();
         let leadership = self.leadership.borrow_and_update().clone();
         let current = self.coordinator.as_ref().map(Coordinator::term);
@@ -222,7 +224,7 @@ impl Hub {
         self.local.publish(now);
     }
 
-    /// Ends the streams that may no longer be served.
+    /// Ends the streams whose protocol the [`Gate`] no longer allows.
     fn follow_gate(&mut self) {
         self.check_clock();
         let gate = *self.gate.borrow_and_update();
@@ -237,15 +239,16 @@ impl Hub {
         }
     }
 
-    /// Handles all waiting inputs first, so that acknowledgements that arrived in time count.
+    /// Handles all queued inputs. Called before deadlines are evaluated, so that acknowledgements that arrived in time
+    /// count.
     fn read_inbox(&mut self) {
         for input in self.inbox.drain() {
             self.take(input);
         }
     }
 
-    /// Notices a suspension and the end of the lease. Comes before everything that sends orders, because timers may fire
-    /// after this task has continued.
+    /// Checks for a suspension and for an expired lease, and returns the current time. Must run before anything that
+    /// sends orders, because after a suspension this task may handle an input before the periodic check fires.
     fn check_clock(&mut self) -> Moment {
         let now = self.context.clock.now();
         self.notice_suspension(now);
@@ -271,6 +274,7 @@ impl Hub {
         }
     }
 
+    /// Handles one input.
     fn take(&mut self, input: Input) {
         self.check_clock();
         match input {
@@ -280,7 +284,8 @@ impl Hub {
             }
             Input::Received { stream, message } => self.receive(stream, message),
             Input::Cut { stream, cut, ending } if self.local.notices_silence(stream) => self.cut(stream, cut, &ending),
-            // For other sidecars that are cut off, no hold would be long enough.
+            // Other sidecars do not notice that they are cut off, so no time in the table would be long enough for them
+            // to stop their actors. They are treated as closed.
             Input::Closed { stream, ending } | Input::Cut { stream, ending, .. } => self.close(stream, &ending),
             Input::FollowerConnected { link, announce, to_follower } => {
                 if let Some((coordinator, local)) = self.leading() {
@@ -371,7 +376,8 @@ impl Hub {
         }
     }
 
-    /// Reports streams whose orders are not written yet, so that their limits start later.
+    /// Tells the leader which streams still have orders in their send queue, so that their acknowledgement timeouts
+    /// start later.
     fn report_unwritten(&mut self) {
         let streams = self.local.unwritten();
         if streams.is_empty() {
@@ -386,7 +392,7 @@ impl Hub {
         }
     }
 
-    /// What the state endpoint lists; `None` on a follower.
+    /// The namespaces and hosts that `/placement/state` lists. `None` on a follower.
     fn summaries(&self) -> Option<Vec<NamespaceSummary>> {
         self.coordinator.as_ref().map(Coordinator::summaries)
     }

@@ -1,4 +1,5 @@
-//! The records of placement in the Raft log, and the state that they add up to.
+//! Placement's records in the Raft log, and the replicated state that results from them. That state is one *ledger* per
+//! namespace, with its table of actor hosts.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -31,7 +32,7 @@ impl NamespaceRecord {
 /// Replicated state of all namespaces.
 pub type Ledgers = BTreeMap<Arc<str>, Ledger>;
 
-/// State machine of a Raft log that has nothing else.
+/// Raft state machine for a log that contains only placement's records, as in the placement service.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct ReplicatedState {
     pub ledgers: Ledgers,
@@ -63,12 +64,13 @@ impl Log for Machine<ReplicatedState> {
     }
 }
 
-/// The state machine of a Raft log that has the ledgers, perhaps among other things.
+/// Access to the ledgers in a Raft state machine. That state machine may also have other data, such as the scheduler's
+/// jobs.
 pub trait Log: Send + Sync + 'static {
     /// The replicated state, as far as this replica knows it.
     fn ledgers(&self) -> Ledgers;
 
-    /// The entry of the log that applies `record`.
+    /// Encodes `record` as an entry for this log.
     fn entry(&self, record: &NamespaceRecord) -> Bytes;
 }
 

@@ -1,5 +1,6 @@
-//! Actor placement, as the placement service and the scheduler serve it. Each sidecar keeps one stream to a replica and
-//! reports its actor types. In rounds, all sidecars get the table of hosts and their types.
+//! Actor placement, as the placement service and the scheduler serve it. Each sidecar keeps one gRPC stream to a
+//! replica and reports its actor types. When the table of hosts and their types changes, the leader sends it to all
+//! sidecars of the namespace in a *round* of LOCK, UPDATE and UNLOCK.
 //!
 //! Start reading at [`core`], which makes all decisions and does no I/O. A service brings the Raft log, as a
 //! [`Consensus`], and the ports; [`Placement::start`] runs the rest.
@@ -54,19 +55,20 @@ use crate::grpc::{PlacementService, ServiceOptions};
 use crate::hub::{Hub, HubHandle, HubOptions, HubParts, Input};
 use crate::link::{Links, LinksTask, UplinkTask};
 
-/// The running hub of one replica. Clones share it.
+/// Handle to actor placement on one replica. Clones share the same hub, which is the task that owns all streams.
 #[derive(Clone)]
 pub struct Placement {
     pub hub: HubHandle,
-    /// For the ports of sidecars.
+    /// The gRPC service to serve on the ports that sidecars connect to.
     pub service: PlacementService,
-    /// For the Raft port.
+    /// The gRPC service to serve on the Raft port. Followers forward their streams to the leader through it.
     pub links: Links,
     consensus: Consensus,
 }
 
 impl Placement {
-    /// Starts what a leader needs. `workload`: the identity of this replica; `None` without mTLS.
+    /// Spawns the hub and the tasks that read from sidecars and followers, which is all that a leader needs. `workload`
+    /// describes the mTLS identity of this replica, and is `None` without mTLS.
     pub fn start(
         tasks: &mut TaskSet,
         options: HubOptions,
@@ -93,13 +95,13 @@ impl Placement {
         Self { hub, service, links, consensus }
     }
 
-    /// Lets this replica carry streams while another one leads.
+    /// Spawns the task that connects to the leader, so that this replica can also serve sidecars as a follower.
     pub fn follow(&self, tasks: &mut TaskSet, peers: Credentials) {
         let uplink = UplinkTask::new(self.consensus.node().clone(), peers, self.hub.clone());
         tasks.spawn("placement.uplink", |stop| uplink.run(stop));
     }
 
-    /// Refuses new streams and starts no more rounds. Comes before leadership is handed over.
+    /// Begins the shutdown: refuses new streams and starts no more rounds. Call it before transferring Raft leadership.
     pub async fn leave(&self) {
         self.service.leave();
         self.hub.send(Input::Leave).await;

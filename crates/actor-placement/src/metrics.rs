@@ -1,6 +1,7 @@
-//! Metrics. Their names are an API; the first four are upstream's.
+//! Prometheus metrics of actor placement. Their names are a public API, and the first four fields of [`Metrics`] also
+//! exist in upstream's placement. The help texts in the `register_*` functions say what each one measures.
 //!
-//! The series of a namespace exist from its first stream until the namespace is forgotten.
+//! The series of a namespace exist from its first stream until the leader removes the empty namespace.
 
 mod in_scheduler;
 mod values;
@@ -19,7 +20,7 @@ use crate::core::RoundSummary;
 pub use in_scheduler::InScheduler;
 pub use values::{escape, gauge};
 
-/// A phase longer than this counts as a stall.
+/// A phase of sending a new table (LOCK, commit, UPDATE or UNLOCK) counts as a stall if it takes longer than this.
 const STALL_SECONDS: f64 = 0.1;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
@@ -74,12 +75,12 @@ pub fn durations() -> Histogram {
 /// All metrics of placement. Clones share them.
 #[derive(Clone, Debug)]
 pub struct Metrics {
-    /// Admitted streams, with or without actor types.
+    /// Sidecars that have been admitted to get tables, with or without actor types.
     pub runtimes: Family<HostNamespace, Gauge>,
-    /// Admitted streams whose hosts have actor types.
+    /// The admitted sidecars that host at least one actor type.
     pub actor_runtimes: Family<HostNamespace, Gauge>,
     pub leader: Gauge,
-    /// Upstream has the same value under two names.
+    /// Always equal to `leader`, because upstream exports that value under two names.
     pub raft_leader: Gauge,
     pub streams: Gauge,
     pub queued: Gauge,
@@ -113,7 +114,7 @@ pub struct Metrics {
 }
 
 impl Metrics {
-    /// For the placement service.
+    /// Registers the metrics of the placement service, including those of its Raft member.
     pub fn register(registry: &mut Registry) -> Self {
         let metrics = Self::unregistered();
         let own = registry.sub_registry_with_prefix("dapr_placement");
@@ -123,7 +124,8 @@ impl Metrics {
         metrics
     }
 
-    /// For a scheduler that places actors. It has its own metrics of Raft.
+    /// Registers the metrics of a scheduler that places actors. The Raft metrics are left out, because the scheduler
+    /// has its own.
     pub fn register_in_scheduler(registry: &mut Registry) -> Self {
         let in_scheduler = InScheduler::register(registry.sub_registry_with_prefix("dapr_scheduler_placement"));
         let metrics = Self { in_scheduler, ..Self::unregistered() };

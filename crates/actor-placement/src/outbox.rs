@@ -1,8 +1,9 @@
-//! The sending side of one stream: a bounded queue of encoded orders, and the final status.
+//! The sending side of one sidecar stream: a bounded queue of encoded *orders* (LOCK, UPDATE, UNLOCK), and the final
+//! gRPC status.
 //!
-//! Nothing ever waits for a sidecar: a full queue ends the stream. Dropping the [`Outbox`] ends the stream and its
-//! reader too. There are thousands of queues, and nearly all are empty, so a queue uses memory only for what it
-//! contains; a tokio channel always allocates a block of 32.
+//! Nothing ever waits for a sidecar: if the queue is full, the caller ends the stream. Dropping the [`Outbox`] ends the
+//! stream and its reader too. This is not a tokio channel, which always allocates a block of 32 slots: there are
+//! thousands of queues and nearly all are empty, so a queue allocates only as orders are added.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -21,11 +22,12 @@ use tonic::{Code, Status};
 use crate::core::Protocol;
 use crate::status::{Ending, status_in};
 
-/// Ten rounds, or five with a lease. A sidecar that reads cannot be so far behind, because rounds wait for it.
+/// Capacity of the queue, which is enough for ten table changes, or five if the sidecar also gets lease renewals. A
+/// sidecar that reads cannot fall that far behind, because each change waits for its acknowledgements.
 const ORDERS: usize = 32;
 
-/// Orders are given to the connection in pieces of this size. It takes a piece only when it has room, so the last piece
-/// is taken only after the others were written.
+/// Maximum size of the chunks in which an order is passed to the connection, in bytes. The connection takes a chunk
+/// only when it has room, so an empty queue means that all but the last chunk have been written.
 const PIECE: usize = 64 << 10;
 
 #[derive(Debug)]
@@ -36,7 +38,7 @@ pub struct Outbox {
     _open: oneshot::Sender<()>,
 }
 
-/// The stream has ended, or its client does not read.
+/// An order could not be queued, because the stream has ended or the queue is full.
 #[derive(Debug, PartialEq, Eq)]
 pub struct NotQueued;
 
@@ -44,13 +46,14 @@ pub struct NotQueued;
 struct Queue {
     orders: VecDeque<Bytes>,
     end: Option<Status>,
-    /// The connection has taken the final status, or has dropped the stream.
+    /// Whether the connection has taken the final status, or has dropped the stream.
     is_over: bool,
     connection: Option<Waker>,
 }
 
 impl Outbox {
-    /// Returns the outbox, the response body that it feeds, and the signal for the reader.
+    /// Returns the outbox, the response body that it feeds, and a receiver that resolves when the outbox is dropped,
+    /// which tells the stream's reader to stop.
     pub fn new(protocol: Protocol) -> (Self, Body, oneshot::Receiver<()>) {
         let queue: Arc<Mutex<Queue>> = Arc::default();
         let (open, closed) = oneshot::channel();

@@ -1,10 +1,12 @@
-//! Runs a reader task for each stream that was accepted. The tasks end with their owner.
+//! Runs one reader task for each accepted gRPC stream, of a sidecar or of a follower. The tasks are aborted when the
+//! future that spawned them ends.
 
 use runtime::{BoxError, CancellationToken};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
-/// Runs until stopped. A panic ends only its own task.
+/// Spawns `read` for each item from `accepted`, until `stop` is cancelled. A panic is logged, and ends only its own
+/// task.
 pub async fn read_each<T, F>(
     mut accepted: mpsc::Receiver<T>,
     stop: CancellationToken,

@@ -1,44 +1,49 @@
-//! Maps every end of a stream to a gRPC status. Sidecars and upstream's tests know some of the texts:
-//! docs/compatibility/placement.md#fixed-texts.
+//! Maps each reason for ending a sidecar's stream to a gRPC status. Sidecars and upstream's tests depend on some of the
+//! texts: docs/compatibility/placement.md#fixed-texts.
 
 use literals::duration::GoDuration;
 use tonic::{Code, Status};
 
 use crate::core::{EndReason, Protocol, Refusal};
 
+/// Why a stream is refused or ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Ending {
-    /// This replica does not lead and has no lease.
+    /// This replica may not accept streams: it neither leads nor has a lease from the leader, or it may not serve this
+    /// protocol.
     NotLeader {
         node: String,
     },
-    /// The process stops and accepts no new streams.
+    /// A new stream is refused, because the process is shutting down.
     ShuttingDown,
-    /// The process ends the open streams.
+    /// An open stream is ended, because the process is shutting down.
     Stopped,
-    /// The lease has expired, or the gate has closed.
+    /// An open stream is ended, because the replica's lease from the leader has expired, or because it may no longer
+    /// serve this protocol.
     LostLeadership,
+    /// The client closed its sending side of the stream.
     HalfClosed,
-    /// No first message within the time limit.
+    /// The client sent no first message within the timeout.
     Silent,
-    /// The queue is full, because the client does not read.
+    /// The send queue is full, because the client does not read.
     Overflow,
-    /// Holds the size and the limit.
+    /// A message of the client was too large. The text names its size and the limit.
     TooLarge(String),
-    /// The reader or the state machine panicked.
+    /// Placement's code panicked, in the stream's reader task or in the state machine of its namespace.
     Failed,
     /// Error of the transport, or a status that the leader sent.
     Transport(Code, String),
-    /// The first message of `ReportActorTypes` is wrong.
+    /// On a stream of `ReportActorTypes`, the first message is not a report, or a report is incomplete.
     Invalid(&'static str),
-    /// A later one is.
+    /// On a stream of `ReportActorTypes`, a later report changes the address, app id or namespace.
     Unexpected(&'static str),
     Refused(Refusal),
-    /// The state machine ended the stream.
+    /// The leader's state machine of the namespace ended the stream.
     Machine(EndReason),
 }
 
-/// Sidecars know other texts of the scheduler than of the placement service.
+/// The status for a stream of this protocol. For some endings, sidecars expect different texts from the scheduler than
+/// from the placement service.
 pub fn status_in(protocol: Protocol, ending: &Ending) -> Status {
     match ending {
         _ if protocol != Protocol::Rendezvous => status(ending),
@@ -72,7 +77,7 @@ pub fn status(ending: &Ending) -> Status {
     }
 }
 
-/// Value of the label `reason` for refused first messages.
+/// The label `reason` of the metric for streams that are refused at their first message.
 pub fn refusal_label(ending: &Ending) -> &'static str {
     match ending {
         Ending::Refused(Refusal::NoClientId | Refusal::ForeignAppId { .. } | Refusal::ForeignNamespace { .. }) => {

@@ -1,4 +1,5 @@
-//! Converts between the messages of `ReportDaprStatus` and the types of `core`.
+//! Converts between the types of `core` and the protobuf messages of `ReportDaprStatus`, the placement service's
+//! protocol for sidecars. An *order* is a LOCK, UPDATE or UNLOCK that is sent to them.
 
 pub mod rendezvous;
 
@@ -10,7 +11,7 @@ use proto::placement::v1::{Host as WireHost, HostOperation, PlacementOrder, Plac
 
 use crate::core::{Claim, Entry, Host, Message, Operation, Order, Table};
 
-/// Prefix of a gRPC message: the compression flag and the length.
+/// Length of the prefix of a gRPC message, in bytes: the compression flag and the message length.
 const PREFIX: usize = 5;
 
 pub fn operation(host: &WireHost) -> Operation {
@@ -41,7 +42,8 @@ pub fn host(wire: &WireHost) -> Host {
     Host { name, id, port: wire.port, api_level: wire.api_level, leased: false, entities }.normalised()
 }
 
-/// Omits the actor types of acknowledgements.
+/// Converts a message that follows the first one of a stream. The host's name and ids are dropped, because they cannot
+/// change.
 pub fn message(wire: WireHost) -> Message {
     let operation = operation(&wire);
     let entities = wire.entities.into_iter().map(Arc::from).collect();
@@ -59,7 +61,7 @@ pub fn frame(order: &Order, replication_factor: i64) -> Bytes {
     framed(&PlacementOrder { tables, operation: operation.to_owned(), version: order.version() })
 }
 
-/// The LOCK that renews the lease of a sidecar.
+/// Encodes a lease renewal: a repeated LOCK, which restarts the timer after which a sidecar stops its actors.
 pub fn renewal(version: u64) -> Bytes {
     frame(&Order::Lock(version), 0)
 }
@@ -73,7 +75,8 @@ fn framed(wire: &impl prost::Message) -> Bytes {
     bytes.freeze()
 }
 
-/// Contains only what sidecars read: name, id and port of each host. Upstream repeats the actor types for each host.
+/// Builds the tables of an UPDATE with only what sidecars read: the name, app id and port of each host. Upstream also
+/// repeats the actor types for each host.
 fn tables(table: &Table, replication_factor: i64) -> PlacementTables {
     let entries = table.by_type().into_iter().map(|(entity, hosts)| {
         let load_map = hosts.into_iter().map(|(name, entry)| (name.to_string(), table_host(name, entry))).collect();
@@ -87,7 +90,8 @@ fn tables(table: &Table, replication_factor: i64) -> PlacementTables {
     }
 }
 
-/// All actor types without hosts. A 1.18 sidecar takes that for a change, whatever table it knows.
+/// Keeps all actor types but removes their hosts. A daprd 1.18 sidecar sees that as a change of every type, whatever
+/// table it had.
 fn without_hosts(mut tables: PlacementTables) -> PlacementTables {
     tables.entries.values_mut().for_each(|hosts| hosts.load_map.clear());
     tables

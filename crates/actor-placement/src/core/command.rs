@@ -1,4 +1,8 @@
-//! Outputs of the state machine, which the shell carries out.
+//! Outputs of a namespace's state machine: orders for sidecars, streams to end, and records for Raft. The hub, which
+//! does the I/O, carries them out.
+//!
+//! A *round* sends a new table of actor hosts to all sidecars of the namespace, by the orders LOCK, UPDATE and UNLOCK.
+//! Version numbers such as 1.16 are those of the sidecar, daprd.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,14 +18,15 @@ use super::table::Table;
 /// A message to a sidecar.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Order {
-    /// Stop moving actors: a table follows. Holds the round version.
+    /// Announces that a new table follows. Contains the version of the round.
     Lock(u64),
-    /// The actor types of this table without any host; the table follows at once. For the sidecar this is an UPDATE
-    /// that changes every type (docs/compatibility/placement.md#actor-types-that-stay-blocked).
+    /// An UPDATE that lists the actor types of this table without any hosts. The full table follows at once. A 1.18
+    /// sidecar then sees every type as changed, so the next UNLOCK also releases types that an earlier stream left
+    /// blocked (docs/compatibility/placement.md#actor-types-that-stay-blocked).
     Types(Arc<Table>),
     /// Install this table. Shared, so that it is encoded once for all streams.
     Update(Arc<Table>),
-    /// Use the installed table.
+    /// Lets the sidecar use the installed table. Contains the version of the round.
     Unlock(u64),
 }
 
@@ -62,10 +67,11 @@ impl Order {
     }
 }
 
-/// Why placement ends a stream.
+/// Why placement ends a stream. `Excess` means a size limit, such as on the number of streams or the bytes of the
+/// table.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum EndReason {
-    /// The sidecar did not acknowledge a phase within its limit.
+    /// The sidecar did not acknowledge an order within the timeout `limit`.
     DisseminationTimeout {
         sidecar_version: SidecarVersion,
         limit: Duration,
@@ -80,20 +86,23 @@ pub enum EndReason {
         by: Arc<str>,
     },
     Excess(Excess),
-    /// The namespace has sidecars that know only the ring.
+    /// The sidecar uses the scheduler's protocol (rendezvous hashing), but its namespace must use the hash ring,
+    /// because some of its sidecars know only the ring.
     OtherProtocol,
-    /// A 1.16 sidecar was locked for almost 15 s: a later UNLOCK would be one too many.
+    /// A 1.16 sidecar has been locked for almost 15 s, and there is no table for it yet. It unlocks itself after 15 s,
+    /// and an UNLOCK that arrived after that would leave it blocked.
     UnlockOverdue {
-        /// Version of its LOCK.
+        /// Version of the round whose UNLOCK is overdue.
         version: u64,
     },
 }
 
-/// A change of the replicated state of a namespace. The state machine waits only for `Table`.
+/// A Raft record that changes the replicated state of a namespace, its *ledger*. The state machine waits for the commit
+/// only of `Table` records.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LedgerRecord {
-    /// Changes of the table of this version. Once committed, it is answered by `Event::Committed`. A table may take
-    /// several records, in any order.
+    /// The changes that lead to the table of this version. The caller must report the commit with `Event::Committed`. A
+    /// large change is split into several records, which may be committed in any order.
     #[serde(rename = "Fixed")] // its name in existing logs
     Table {
         version: u64,
@@ -104,7 +113,8 @@ pub enum LedgerRecord {
     },
     /// Every connected host of the round installed the table of this version.
     Settled { version: u64 },
-    /// The namespace has been empty for long, and so is its table of this version.
+    /// Deletes the ledger, because the namespace has had no streams and no hosts for `Settings::forget`. `version` is
+    /// that of its last, empty table.
     Forgotten { version: u64 },
 }
 
@@ -132,14 +142,14 @@ impl RoundSummary {
     }
 }
 
-/// To be carried out in order.
+/// An action that the state machine asks of its caller. Commands must be carried out in the order returned.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Command {
     Send {
         streams: Vec<StreamId>,
         order: Order,
     },
-    /// End these streams. The state machine has forgotten them already.
+    /// End these streams. The state machine has already removed them.
     End {
         streams: Vec<StreamId>,
         reason: EndReason,

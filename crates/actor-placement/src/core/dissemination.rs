@@ -1,11 +1,13 @@
 //! State machine of one namespace: events and the time go in, commands come out.
 //!
-//! An event only changes the known facts; [`Dissemination::step`] then advances the round as far as possible. A round
-//! is never interrupted by changes: they wait for its end. The table is computed when the last LOCK acknowledgement
-//! arrives, and sent to the sidecars after Raft committed it.
+//! It sends each new table of actor hosts to the sidecars in a *round* of LOCK, UPDATE and UNLOCK. An event only
+//! updates the state; [`Dissemination::step`] then advances the round as far as possible. Changes of hosts never
+//! interrupt a round. The table is computed when the last LOCK acknowledgement arrives, and sent to the sidecars after
+//! Raft has committed it. Later changes wait for the next round.
 //!
-//! A *held* host has lost its replica and may still run actors by its last table. While any host is held, no other host
-//! gains actors, so that no actor runs on two hosts.
+//! A new stream is *queued* until it is *admitted* to rounds. A *held* host has lost its stream, usually with its
+//! replica, and may still run actors by its last table. While any host is held, no other host gains actors, so that no
+//! actor runs on two hosts. Version numbers such as 1.16 are those of the sidecar, daprd.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,7 +33,8 @@ use super::table::holds::{Hold, Holds};
 use super::table::ledger::Ledger;
 use super::table::versions::Tables;
 
-/// Limit of [`Stream::early_acks`]. A round has three phases.
+/// Maximum of [`Stream::early_acks`], the acknowledgements that a test client may send in advance. A round needs only
+/// three.
 const MAX_EARLY_ACKS: u32 = 64;
 /// With more streams than this, debug builds check the invariants only when the phase changes.
 const ALWAYS_CHECKED: usize = 128;
@@ -39,16 +42,16 @@ const ALWAYS_CHECKED: usize = 128;
 #[derive(Clone, Debug)]
 pub struct Dissemination {
     pub(super) settings: Settings,
-    /// What the streams speak.
+    /// The protocol that the sidecars of this namespace use: hash ring or rendezvous hashing.
     pub(super) protocol: Protocol,
     pub(super) version: u64,
     pub(super) round: Round,
     pub(super) streams: Streams,
     pub(super) admission_throttle: AdmissionThrottle,
     pub(super) unlocks: Unlocks,
-    /// The next round gets a version above this one.
+    /// The next round gets a version above this one, because a sidecar may already have seen this one.
     pub(super) version_floor: u64,
-    /// Bytes of the tables of all other namespaces.
+    /// Total size of the tables of all other namespaces, in bytes. It limits how large this namespace's table may get.
     pub(super) other_tables: usize,
     pub(super) holds: Holds,
     pub(super) absences: Absences,
@@ -57,11 +60,11 @@ pub struct Dissemination {
     pub(super) pacing: Pacing,
     /// Since when the namespace has had no stream and no host.
     vacant_since: Option<Moment>,
-    /// The replicas were told to forget the namespace.
+    /// Whether the record that deletes this namespace from the replicated state has been proposed.
     is_forgotten: bool,
 }
 
-/// Numbers of one namespace, for metrics.
+/// Numbers of streams and hosts in one namespace, for metrics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
     pub admitted: usize,
@@ -70,7 +73,7 @@ pub struct Counts {
     /// Streams that wait for their first table.
     pub queued: usize,
     pub held: usize,
-    /// Hosts that may not gain actors because others are held.
+    /// Hosts that would gain actor types, but must wait because other hosts are held.
     pub waiting: usize,
 }
 
@@ -109,32 +112,35 @@ impl Dissemination {
         }
     }
 
-    /// `version`: last one that a previous state machine of this namespace used.
+    /// Makes the first round use a version above `version`, the last one that a previous state machine of this
+    /// namespace used.
     #[must_use]
     pub fn after(self, version: u64) -> Self {
         Self { version_floor: version, ..self }
     }
 
-    /// Starts no round before `until`, so that sidecars that connect before share the first one. Has no effect
-    /// with `--disseminate-coalesce-window`.
+    /// Starts no round before `until`, so that the sidecars that connect until then share the first round. Has no
+    /// effect with `--disseminate-coalesce-window`.
     #[must_use]
     pub fn gathering_until(mut self, until: Option<Moment>) -> Self {
         self.pacing.gather(until);
         self
     }
 
-    /// Bytes of the table with all connected hosts, counted as in [`Bounds`].
+    /// Size in bytes of a table with all connected hosts, estimated as for [`Bounds`].
     ///
     /// [`Bounds`]: super::Bounds
     pub fn table_bytes(&self) -> usize {
         self.streams.load().table_bytes()
     }
 
+    /// Sets the total size of the tables of all other namespaces, in bytes, which limits the size of this one.
     pub fn make_room_for(&mut self, other_tables: usize) {
         self.other_tables = other_tables;
     }
 
-    /// `now` must not be earlier than in the previous call.
+    /// Applies `event`, advances the round, and returns the commands to carry out. `now` must not be earlier than in
+    /// the previous call.
     pub fn step(&mut self, now: Moment, event: Event) -> Vec<Command> {
         let mut out = Vec::new();
         let before = self.round.phase;
@@ -193,12 +199,13 @@ impl Dissemination {
         self.tables.current()
     }
 
-    /// Since when Raft has been replicating a table, also if the round has stopped waiting for it.
+    /// When the table that Raft has not committed yet was proposed, even if the round has stopped waiting for it.
     pub fn commit_since(&self) -> Option<Moment> {
         self.tables.proposing_since()
     }
 
-    /// Whether the state machine may be dropped: the replicas were told to forget the namespace, and it is still empty.
+    /// Whether the state machine may be dropped: the deletion of the namespace has been proposed to Raft, and the
+    /// namespace is still empty.
     pub fn is_forgotten(&self) -> bool {
         self.is_forgotten
     }
@@ -215,7 +222,8 @@ impl Dissemination {
         Counts { admitted: admitted.count(), hosting, queued, held, waiting }
     }
 
-    /// What the state endpoint lists: hosts with actor types whose streams take part in rounds, and held hosts.
+    /// The hosts that `/placement/state` lists: admitted hosts with actor types, and held hosts, whose sidecar version
+    /// is `None`.
     pub fn hosts(&self) -> Vec<(Host, Option<SidecarVersion>)> {
         let live = self.streams.values().filter(|s| s.stage == Stage::Admitted && !s.host.entities.is_empty());
         let live = live.map(|s| (s.host.clone(), Some(s.sidecar_version)));
@@ -226,7 +234,7 @@ impl Dissemination {
         live.chain(held).collect()
     }
 
-    /// Extends all deadlines by `gap`, in which this process did not run.
+    /// Extends the deadlines after this process did not run for `gap`.
     fn prolong(&mut self, now: Moment, gap: Duration) {
         self.holds.prolong(gap);
         self.unlocks.prolong(gap);
@@ -268,7 +276,9 @@ impl Dissemination {
         }
     }
 
-    /// A message without `operation` acknowledges the running phase. Outside a round it is a report.
+    /// Handles a message of one of upstream's test clients, which set no `operation`. During a round the message
+    /// acknowledges the running phase, and outside a round it reports actor types. If the client is queued or the round
+    /// waits for Raft, the message is saved as the acknowledgement of a later phase.
     fn receive_op_less(&mut self, now: Moment, id: StreamId, message: Message, out: &mut Vec<Command>) {
         let phase = self.round.phase;
         let Some(stream) = self.streams.get_mut(&id) else { return };
@@ -281,7 +291,7 @@ impl Dissemination {
         }
     }
 
-    /// Ignores acknowledgements of other phases and rounds.
+    /// Records that a stream acknowledged `phase`. Acknowledgements of other phases and rounds are ignored.
     fn acknowledge(&mut self, now: Moment, id: StreamId, phase: Phase, version: Option<u64>) {
         let Some(stream) = self.streams.get_mut(&id) else { return };
         if version.is_some() && version == stream.pushed_version {
@@ -303,8 +313,8 @@ impl Dissemination {
         }
     }
 
-    /// The limit of a phase starts when its order is delivered. 1.16 sidecars acknowledge nothing: delivery of the LOCK
-    /// counts as their acknowledgement.
+    /// Starts the acknowledgement timeouts of streams whose order was put into their send queue. 1.16 sidecars
+    /// acknowledge nothing, so the delivery of the LOCK counts as their acknowledgement.
     fn delivered(&mut self, now: Moment, streams: &[StreamId], order: OrderId) {
         if order.version != self.version || self.round.phase.order() != Some(order.kind) {
             return;

@@ -1,4 +1,5 @@
-//! Inputs of the state machine.
+//! Inputs of a namespace's state machine on the leader: what happened on the streams of sidecars, in Raft, and to the
+//! clock. An *order* is a LOCK, UPDATE or UNLOCK that the leader sends to sidecars.
 
 use std::time::Duration;
 
@@ -8,26 +9,32 @@ use super::sidecar::host::{Host, SidecarVersion};
 use super::sidecar::message::Message;
 use super::sidecar::stream::StreamId;
 
-/// How a stream of a 1.19 sidecar, or a leased one, ended without its last word.
+/// How a stream ended if its sidecar did not close it cleanly, and so may still run actors.
+///
+/// This applies only to sidecars that notice a lost stream by themselves: those of the scheduler's protocol (daprd
+/// 1.19), and those with a lease. The variant decides how long the host stays in the table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cut {
-    /// The sidecar may not know yet: the connection was silent, or the replica ended the stream.
+    /// The sidecar may not have noticed the end yet: the connection went silent, or the replica ended the stream.
     Silent,
-    /// The connection was closed. A sidecar does that before it ends its turns, if it is told of another leader.
+    /// The connection was closed, so the sidecar knows of the end, but may still be finishing its actor calls. For
+    /// example, a sidecar that is told of another leader closes the connection first and drains afterwards.
     Broken,
 }
 
 #[derive(Clone, Debug)]
 pub enum Event {
-    /// The first message of a stream was accepted.
+    /// A sidecar opened a stream, and its first message passed the checks.
     Opened { stream: StreamId, host: Host, sidecar_version: SidecarVersion },
-    /// A later message was accepted.
+    /// A later message on a stream passed the checks: a report of actor types, or an acknowledgement.
     Received { stream: StreamId, message: Message },
-    /// Replicas have put an order into the queues of these streams.
+    /// A replica has put an order into the send queues of these streams.
     Delivered { streams: Vec<StreamId>, order: OrderId },
-    /// Orders still wait to be written to these streams, because the connections are slow.
+    /// Orders are still in the send queues of these streams, because the connections are slow. Their acknowledgement
+    /// timeouts start later.
     Unwritten { streams: Vec<StreamId> },
-    /// The sidecar closed the stream (half-close, cancel or reset), sent a refused message, or did not read.
+    /// The sidecar closed the stream (half-close, cancel or reset), sent a message that was refused, or stopped reading
+    /// its orders.
     Closed { stream: StreamId },
     /// The stream has ended, and its sidecar may still run actors.
     Cut { stream: StreamId, cut: Cut },
@@ -37,9 +44,10 @@ pub enum Event {
     Resumed { streams: Vec<StreamState> },
     /// Raft committed a record of the table of this version.
     Committed { version: u64 },
-    /// This process did not run for a while, or its clock leapt. Deadlines that only this process measures are
-    /// extended, so that hosts have their full time to end turns or to reconnect.
+    /// This process did not run for `gap`, or its clock jumped forward. Deadlines that only this process measures are
+    /// extended, so that hosts get their full time to finish actor calls or to reconnect.
     Suspended { gap: Duration },
-    /// Time passed. All earlier events must have been delivered before.
+    /// A deadline may have passed. The caller must deliver all earlier events first, so that acknowledgements that
+    /// arrived in time count.
     Tick,
 }

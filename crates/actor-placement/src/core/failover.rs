@@ -1,20 +1,15 @@
-//! Streams that survive a change of leaders, and hosts that lose their replica.
+//! The leader's handling of failovers: streams that survive a change of leaders, and hosts that lose their replica.
+//! Such a host is *held*: it stays in the table for a while, because it may still run actors. The submodules have a
+//! replica's record of its streams, and the leases that bound how long a cut-off replica or sidecar may act.
 //!
-//! A replica reports to a new leader which orders each of its streams got last. A stream with the current table and no
-//! LOCK continues undisturbed. Any other stream is *stale*: it may act by another table. It is queued until it gets
-//! the current table or the next one, and no host gains actors before that. A locked 1.16 sidecar gets no second LOCK,
-//! only the UNLOCK that it still needs.
+//! Each replica announces to a new leader which orders (LOCK, UPDATE, UNLOCK) its streams got last. An unlocked stream
+//! with the current table continues undisturbed. Any other stream with a table is *stale*: its table may be outdated.
+//! It is queued until it gets the current table or the next one, and no host gains actors before that. A locked daprd
+//! 1.16 gets no second LOCK, only the UNLOCK that it still needs.
 //!
-//! If a replica is lost while a table is being sent, its hosts may have that table or the one before. The round is
-//! abandoned, and the next table is limited to what both have in common. A new leader does not know the table before.
-//! It waits until no host is held, or until a stream proves that all hosts installed the current table.
-//!
-//! A sidecar may have opened several streams while some replicas were unreachable. A message about an older stream
-//! neither releases a host that is held for a newer one, nor replaces the newer stream. A new leader does not know for
-//! which stream a host is held. So the end of a stream releases the host only after a moment, in which the other
-//! replicas announce newer ones.
-//!
-//! This directory also has the leases of replicas and sidecars, which bound how long a lost one may act.
+//! If a replica is lost while a table is being sent, its hosts may have that table or the previous one. The round is
+//! abandoned, and the next table is limited to what both have in common. A new leader does not know the previous table,
+//! so it waits until no host is held, or until a stream proves that all hosts installed the current one.
 
 pub mod renewals;
 pub mod replica_lease;
@@ -32,11 +27,16 @@ use super::sidecar::stream::{BlockedTypes, Stage, Stream, StreamId};
 use super::table::holds::Hold;
 use replica_streams::StreamState;
 
-/// Within this time all replicas that run announce their streams to a new leader, unless they cannot reach it.
+/// Time within which every running replica announces its streams to a new leader, unless it cannot reach that leader.
 const ANNOUNCE_TIMEOUT: Duration = Duration::from_millis(1500);
 
 impl Dissemination {
-    /// Takes in streams that another leader knew, or this one before it lost the follower.
+    /// Adopts the streams that a replica announces, after a change of leaders or after it reconnected to this leader.
+    ///
+    /// A sidecar may have opened several streams while some replicas were unreachable. News of an older stream neither
+    /// releases a host that is held for a newer one, nor replaces the newer stream. A new leader does not know for
+    /// which stream a host is held. So there, an ended stream releases its host only after [`ANNOUNCE_TIMEOUT`], in
+    /// which other replicas can announce newer streams.
     pub(super) fn resume(&mut self, now: Moment, streams: Vec<StreamState>, out: &mut Vec<Command>) {
         for state in streams {
             let name = state.host.name.clone();
@@ -53,6 +53,8 @@ impl Dissemination {
         }
     }
 
+    /// Adopts one announced stream that is still open. `concerns_hold` says whether this stream releases the hold of
+    /// its host.
     fn take_over(&mut self, now: Moment, state: StreamState, concerns_hold: bool, out: &mut Vec<Command>) {
         let (id, sidecar_version) = (state.stream, state.sidecar_version);
         if self.streams.contains_key(&id) {
@@ -68,7 +70,8 @@ impl Dissemination {
             return;
         }
         if state.table.is_some() {
-            // The sidecar got an UNLOCK on this stream, which released all blocked types.
+            // The sidecar got an UNLOCK on this stream, which released any actor types that an earlier stream had left
+            // blocked.
             stream.blocked_types = BlockedTypes::None;
         }
         let undisturbed = state.locked.is_none() && state.table == Some(self.tables.version());
@@ -76,15 +79,16 @@ impl Dissemination {
             stream.stage = Stage::Admitted;
             stream.table = state.table;
         }
-        // Without a table the host runs no actors, and waits like a new one.
+        // A host that has never been unlocked with a table runs no actors, so it is not stale and waits like a new one.
         let is_stale = stream.stage == Stage::Queued && state.table.is_some();
         if let Some(since) = state.locked.filter(|_| sidecar_version == SidecarVersion::V116) {
             self.unlocks.owe(id, since);
-            // The previous leader may have deferred its UNLOCK because another host still ran turns.
+            // The previous leader may have deferred this UNLOCK, because another host was still running actor calls.
             self.unlocks.defer(id, since + self.settings.limits.v116_drain);
         }
         if state.locked.is_some() {
-            // The sidecar blocks its actors, and may close its stream, before the window ends.
+            // Do not wait for the coalescing window: a locked sidecar blocks its actors, and may close its stream
+            // before the window ends.
             self.pacing.skip_window();
         }
         if state.lock > self.tables.version() {
@@ -105,15 +109,15 @@ impl Dissemination {
         }
     }
 
-    /// A replica is lost: the hosts of its streams stay in the table for a while.
+    /// Handles the loss of a replica: removes its streams, and holds their hosts.
     pub(super) fn lose(&mut self, now: Moment, replica: u64) {
         let of = |seq| StreamId { replica, seq };
         let lost: Vec<_> = self.streams.range(of(0)..=of(u64::MAX)).map(|(id, _)| *id).collect();
         self.hold(now, &lost, self.settings.hold);
     }
 
-    /// Forgets streams whose sidecars may still run actors. Their hosts stay in the table for this `time`, or longer
-    /// if they are leased, unless they reconnect.
+    /// Removes streams whose sidecars may still run actors, and holds their hosts for `time` or until they reconnect. A
+    /// host with a lease may be held longer.
     pub(super) fn hold(&mut self, now: Moment, lost: &[StreamId], time: Duration) {
         let doubtful = lost.iter().any(|id| self.may_hold_either_table(*id));
         for id in lost.iter().copied() {
@@ -130,14 +134,14 @@ impl Dissemination {
             self.recheck(now, &name);
         }
         match self.round.phase {
-            // Nothing else can be proposed before the table is committed; then it is discarded.
+            // No other table can be proposed before this one is committed, so the round is abandoned only then.
             Phase::Commit => self.round.doubtful |= doubtful,
             _ if doubtful => self.abandon_round(),
             _ => {}
         }
     }
 
-    /// Whether the host of this lost stream may act by the new table or by the one before.
+    /// Whether it is uncertain if the host of this lost stream uses the running round's table or the previous one.
     fn may_hold_either_table(&self, id: StreamId) -> bool {
         let Some(stream) = self.streams.get(&id).filter(|s| s.in_round) else { return false };
         match self.round.phase {
@@ -150,11 +154,12 @@ impl Dissemination {
         }
     }
 
-    /// Ends the running round without UNLOCK. The next one starts at once.
+    /// Ends the running round without UNLOCK, and forces the next one to start as soon as possible.
     pub(super) fn abandon_round(&mut self) {
         let since = self.round.started;
         if self.round.has_unlocked_early {
-            // What both tables have in common gives actors of these sidecars to other hosts.
+            // Some 1.16 sidecars already use the new table. A table reduced to what the old and the new one have in
+            // common would give actors of these sidecars to other hosts.
             self.tables.forget_predecessor();
         }
         for (id, stream) in self.streams.all_mut().filter(|(_, s)| s.in_round) {
@@ -167,7 +172,8 @@ impl Dissemination {
         self.pacing.force_at_once();
     }
 
-    /// When the first 1.16 sidecar must be unlocked: soon after, it unlocks itself.
+    /// The earliest deadline for unlocking a 1.16 sidecar that is still locked from an earlier round. Soon after that
+    /// deadline, the sidecar would unlock itself.
     pub(super) fn owed_unlock_deadline(&self) -> Option<Moment> {
         self.unlocks.first_owed().map(|since| since + self.settings.limits.v116_unlock)
     }
@@ -182,21 +188,21 @@ impl Dissemination {
         self.end(now, ended, EndReason::UnlockOverdue { version: self.version }, out);
     }
 
-    /// Whether the next table may give actors to hosts. If not, a host outside the round may still act by another
-    /// table, or the UNLOCK of one that takes part is deferred.
+    /// Whether the next table may add hosts or actor types. It may not while a held or stale host may use another
+    /// table, or while the UNLOCK of a stream in the round is deferred.
     pub(super) fn next_table_may_grow(&self) -> bool {
         let takes_part = |id| self.streams.get(&id).is_some_and(|stream| stream.in_round);
         self.holds.is_empty() && self.streams.stale().is_empty() && !self.unlocks.deferred().any(takes_part)
     }
 
-    /// Whether the host may act by an older table and is outside the round. Then it keeps its entry whatever it
-    /// reports, because other hosts would gain its actors.
+    /// Whether the host has a stale stream, and so is outside the round and may use an older table. It then keeps its
+    /// entry whatever it reports, because otherwise other hosts would gain its actors.
     pub(super) fn has_stale_stream(&self, name: &Arc<str>) -> bool {
         self.streams.of_host(name).iter().any(|id| self.streams.stale().contains(id))
     }
 
-    /// Whether a host that is outside the round may act by a table that this leader does not know. Then no new table
-    /// can be proven safe.
+    /// Whether a held or stale host may use a table that this leader does not know. Any new table could then give an
+    /// actor two owners.
     pub(super) fn no_table_is_safe(&self) -> bool {
         self.tables.has_unknown_predecessor() && !(self.holds.is_empty() && self.streams.stale().is_empty())
     }

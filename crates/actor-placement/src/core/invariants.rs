@@ -1,4 +1,6 @@
-//! Invariants of a namespace, checked after every step in tests, in the simulation and in debug builds.
+//! Invariants of a namespace's state machine, checked after its steps in tests, in the simulation and in debug builds.
+//!
+//! A *round* sends a new table by LOCK, UPDATE and UNLOCK. A stream is *queued* until it is *admitted* to rounds.
 
 use super::dissemination::Dissemination;
 use super::round::phase::Phase;
@@ -14,21 +16,22 @@ pub enum Violation {
     #[error("{stream:?} is left locked by round {version}")]
     LeftLocked {
         stream: StreamId,
-        /// Round version of its LOCK.
+        /// Version of the LOCK that the stream got.
         version: u64,
     },
-    /// Outside a round all admitted streams have the same table.
+    /// A stream has the wrong table. Outside a round, all admitted streams must have the current one.
     #[error("{stream:?} holds table {held:?} instead of {version}")]
     OtherTable { stream: StreamId, held: Option<u64>, version: u64 },
     #[error("{stream:?} is queued and in a round")]
     QueuedInRound { stream: StreamId },
     #[error("host {name} is in the table but has no stream, no hold and no pending removal")]
     Ghost { name: String },
-    /// A host with actor types must find itself in the table that it got.
+    /// A host with actor types got a table that does not list it.
     #[error("{stream:?} got a table without its own host")]
     Missing { stream: StreamId },
-    /// A 1.18 stream got a table or an UNLOCK without the UPDATE that releases actor types blocked by an earlier
-    /// stream, or the acknowledgement of that UPDATE was taken for the table's.
+    /// A daprd 1.18 sidecar may keep actor types blocked from an earlier stream. Either it got a table or an UNLOCK
+    /// without the extra UPDATE that releases them (`Order::Types`), or its acknowledgement of that UPDATE was mistaken
+    /// for that of the table.
     #[error("{stream:?} may keep actor types blocked")]
     LeftBlocked { stream: StreamId },
     #[error("index {index} disagrees with the streams")]
@@ -94,7 +97,7 @@ impl Dissemination {
         self.check_own_host(id)
     }
 
-    /// A 1.18 sidecar must not continue with a table while types may stay blocked.
+    /// Checks that a 1.18 sidecar gets no table before the extra UPDATE that releases its blocked actor types.
     fn check_blocked_types(&self, id: StreamId) -> Result<(), Violation> {
         let stream = &self.streams[&id];
         let given = self.round.phase == Phase::Update && stream.in_round;
@@ -107,7 +110,7 @@ impl Dissemination {
         if well { Ok(()) } else { Err(Violation::LeftBlocked { stream: id }) }
     }
 
-    /// A host finds itself in its table unless its actor types changed since.
+    /// Checks that a host with actor types is listed in the table that it got, unless a change of its entry is pending.
     fn check_own_host(&self, id: StreamId) -> Result<(), Violation> {
         let stream = &self.streams[&id];
         let name = &stream.host.name;

@@ -1,8 +1,8 @@
 //! Decisions of placement, without I/O: events and the time go in, commands come out.
 //!
-//! [`Dissemination`] is the state machine of one namespace: its streams, its current table and the running round of
-//! LOCK, UPDATE and UNLOCK. The modules beside `core` own sockets, Raft and the clock. Start reading at
-//! [`Dissemination::step`].
+//! [`Dissemination`] is the state machine of one namespace. It has the streams of the sidecars, the current table of
+//! actor hosts, and the running *round*, which sends a new table by the orders LOCK, UPDATE and UNLOCK. The modules
+//! beside `core` own sockets, Raft and the clock. Start reading at [`Dissemination::step`].
 
 mod command;
 mod dissemination;

@@ -24,7 +24,7 @@ impl Add<Duration> for Moment {
     }
 }
 
-/// Zero if `earlier` is later.
+/// The time between two moments. Saturates at zero if the subtracted moment is the later one.
 impl Sub for Moment {
     type Output = Duration;
     fn sub(self, earlier: Self) -> Duration {

@@ -1,6 +1,8 @@
-//! The running round: its phase, and which streams must still acknowledge it by when.
+//! The running *round*, which sends a new table to a namespace's sidecars by the orders LOCK, UPDATE and UNLOCK: its
+//! phase, and which streams must still acknowledge that phase by when.
 //!
-//! This directory also decides when a round starts, and how it moves through its phases. Start reading at `progress`.
+//! The submodules decide when a round starts, and how it moves through its phases. Start reading at `progress`. Version
+//! numbers such as 1.16 are those of the sidecar, daprd.
 
 pub mod adaptive_delay;
 pub mod admission_throttle;
@@ -21,41 +23,47 @@ use super::sidecar::host::SidecarVersion;
 use super::sidecar::stream::StreamId;
 use phase::Phase;
 
-/// If a deadline is found to be overdue by more than this, the process was suspended: sidecars get the full time again.
+/// If a deadline is noticed more than this too late, the process is assumed to have been suspended, and the timeouts of
+/// the sidecars start again.
 pub const SUSPENDED_AFTER: Duration = Duration::from_millis(50);
-/// How often they get it in one phase. An overloaded process finds every deadline overdue, and a silent sidecar would
-/// keep its namespace locked for as long.
+/// Maximum number of times per phase that timeouts restart because of [`SUSPENDED_AFTER`]. An overloaded process
+/// notices every deadline late, so without a maximum a silent sidecar would keep its namespace locked for as long as
+/// the overload lasts.
 const MAX_EXCUSES: u32 = 2;
-/// If more streams than this, and more than one in [`LATE_SHARE`] of the round, are late together, the cause is this
-/// process or its network, not the sidecars.
+/// If more streams than this, and more than one in [`LATE_SHARE`] of the round, time out together, the cause is assumed
+/// to be this process or its network, not the sidecars.
 const LATE_BY_CHANCE: usize = 10;
 const LATE_SHARE: usize = 20;
 
-/// [`Default`] outside a round.
+/// State of the running round. Between rounds it has its [`Default`] value.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Round {
     pub phase: Phase,
     pub started: Moment,
     pub phase_started: Moment,
-    /// Limits of the phase start at this time or later.
+    /// Earliest start of this phase's timeouts. It moves forward when the timeouts are restarted.
     limits_since: Moment,
-    /// How often the limits started again in this phase because a deadline was found to be overdue.
+    /// How often the timeouts were restarted in this phase because a deadline was noticed late.
     excuses: u32,
-    /// Many streams were late in this phase, and the limit started again.
+    /// Whether the timeouts were restarted in this phase because many streams timed out together.
     had_more_time: bool,
+    /// Number of streams at the start of the round.
     pub streams: usize,
-    /// Streams that have not acknowledged the phase, by version and by the time when the order was written to them.
+    /// Streams that have not acknowledged the phase, grouped by sidecar version and by the start of their timeout.
     waiting: BTreeMap<(SidecarVersion, Moment), BTreeSet<StreamId>>,
     /// 1.16 sidecars of this round that still need their UNLOCK.
     pub v116: BTreeSet<StreamId>,
     /// When the LOCK was delivered to the last 1.16 sidecar.
     pub v116_locked: Moment,
-    /// A 1.16 sidecar acts by this round's table already, because it could not stay locked for longer.
+    /// Whether a 1.16 sidecar already uses this round's table. It got its UNLOCK before the others, because it would
+    /// have unlocked itself soon.
     pub has_unlocked_early: bool,
-    /// A replica was lost, and its hosts may act by this round's table or by the one before.
+    /// Whether a stream of the round was lost, usually with its replica, while Raft was committing the table. Its host
+    /// may use either this round's table or the previous one, so the round is abandoned after the commit.
     pub doubtful: bool,
     /// Durations of LOCK, commit, UPDATE and UNLOCK.
     took: [Duration; 4],
+    /// The host that took longest to acknowledge a phase, and how long it took.
     slowest: Option<(Arc<str>, Duration)>,
 }
 
@@ -72,7 +80,7 @@ impl Round {
         }
     }
 
-    /// Starts `phase`, without streams to wait for.
+    /// Starts `phase`. It waits for no streams until `wait_for` adds them.
     pub fn enter(&mut self, phase: Phase, now: Moment) {
         let slot = match self.phase {
             Phase::Idle | Phase::Lock => 0,
@@ -93,7 +101,7 @@ impl Round {
         self.waiting.entry((sidecar_version, self.phase_started)).or_default().insert(stream);
     }
 
-    /// Returns whether the acknowledgement was expected.
+    /// Records a stream's acknowledgement of the phase. Returns whether the round was waiting for it.
     pub fn acknowledged(
         &mut self,
         stream: StreamId,
@@ -109,7 +117,7 @@ impl Round {
         is_expected
     }
 
-    /// Returns whether the stream still had to acknowledge.
+    /// Stops waiting for a stream in this phase. Returns whether it still had to acknowledge.
     pub fn forget(&mut self, stream: StreamId, sidecar_version: SidecarVersion) -> bool {
         self.waiting.iter_mut().any(|((of, _), set)| *of == sidecar_version && set.remove(&stream))
     }
@@ -123,7 +131,7 @@ impl Round {
         self.waiting.values().all(BTreeSet::is_empty)
     }
 
-    /// The earliest deadline of the phase: of a sidecar or of Raft.
+    /// The earliest deadline in this phase: for an acknowledgement, for unlocking 1.16 sidecars, or for Raft's commit.
     pub fn deadline(&self, limits: &Limits) -> Option<Moment> {
         let owed = self.expected().map(|awaited| self.deadline_of(awaited, limits)).min();
         let v116 = (!self.v116.is_empty()).then(|| self.started + limits.v116_unlock);
@@ -135,7 +143,7 @@ impl Round {
         (self.phase == Phase::Commit).then(|| self.limits_since + limits.commit)
     }
 
-    /// Sidecar versions with missing acknowledgements, and when their limits started.
+    /// The groups of streams that have not acknowledged yet, each as its sidecar version and the start of its timeout.
     fn expected(&self) -> impl Iterator<Item = (SidecarVersion, Moment)> {
         self.waiting.iter().filter(|(_, streams)| !streams.is_empty()).map(|(awaited, _)| *awaited)
     }
@@ -145,8 +153,8 @@ impl Round {
         from + limits.of(self.phase, sidecar_version)
     }
 
-    /// Restarts the limits of these streams at `now`, when the order was written to them or is still waiting. An order
-    /// that cannot be written within its limit counts as written at the end of the limit.
+    /// Restarts the timeouts of these streams at `now`, because their order was just queued or is still unwritten. A
+    /// timeout starts at most one timeout after the phase began, so a slow connection gets at most twice the time.
     pub fn start_limits_of(&mut self, streams: &[StreamId], now: Moment, limits: &Limits) {
         let mut later: BTreeMap<_, Vec<StreamId>> = BTreeMap::new();
         for ((sidecar_version, _), waiting) in &mut self.waiting {
@@ -160,8 +168,8 @@ impl Round {
         self.waiting.retain(|_, streams| !streams.is_empty());
     }
 
-    /// Restarts the limits of sidecars if a deadline is overdue by more than [`SUSPENDED_AFTER`]. Then this process did
-    /// not run or its clock leapt, and it has not read the acknowledgements of that time yet.
+    /// Restarts the timeouts of sidecars if a deadline has passed by more than [`SUSPENDED_AFTER`]. This process then
+    /// did not run, or its clock jumped, and acknowledgements that arrived meanwhile may still be unread.
     pub fn excuse_suspension(&mut self, now: Moment, limits: &Limits) {
         let sidecars = self.expected().filter(|(sidecar_version, _)| sidecar_version.is_sidecar());
         let first = sidecars.map(|awaited| self.deadline_of(awaited, limits)).min();
@@ -171,7 +179,8 @@ impl Round {
         }
     }
 
-    /// The process did not run for `gap`, or its clock leapt.
+    /// Restarts the timeouts, and extends the drain time of 1.16 sidecars, after this process did not run for `gap` or
+    /// its clock jumped.
     pub fn prolong(&mut self, now: Moment, gap: Duration) {
         self.restart_limits(now);
         self.v116_locked = now.min(self.v116_locked + gap);
@@ -181,8 +190,8 @@ impl Round {
         self.limits_since = now;
     }
 
-    /// Streams that exceeded their limit. If many do so together for the first time in this phase, returns none and
-    /// restarts the limits.
+    /// Returns the streams that have timed out. The first time in a phase that many time out together, it restarts the
+    /// timeouts instead and returns none.
     pub fn overdue(&mut self, now: Moment, limits: &Limits) -> BTreeMap<SidecarVersion, Vec<StreamId>> {
         let mut late: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for awaited in self.expected().filter(|awaited| self.deadline_of(*awaited, limits) <= now) {

@@ -1,4 +1,7 @@
-//! Settings of rounds.
+//! Timeouts and other settings of the *rounds* (LOCK, UPDATE, UNLOCK) that send a new table to sidecars.
+//!
+//! A *held* host has lost its stream, but stays in the table for a while because it may still run actors. Version
+//! numbers such as 1.16 are those of the sidecar, daprd.
 
 use std::time::Duration;
 
@@ -8,29 +11,33 @@ use super::round::phase::Phase;
 use super::sidecar::bounds::Bounds;
 use super::sidecar::host::SidecarVersion;
 
-/// A 1.19 sidecar notices a silence of this length.
+/// Time after which a 1.19 sidecar notices a silent connection to the scheduler: it pings after 10 s, and waits 5 s for
+/// the answer.
 const NOTICED_AFTER: Duration = Duration::from_secs(15);
-/// It then ends its turns within 2 s by default.
+/// Time that a 1.19 sidecar is given to finish its actor calls once it has noticed the loss of its stream. By default
+/// it needs up to 2 s.
 const DRAIN: Duration = Duration::from_millis(2500);
-/// A leased sidecar stops its actors so long after its last renewal, unless its pod sets another time.
+/// Time after the last lease renewal at which a leased sidecar stops its actors, unless its pod configures another.
 const SIDECARS_TIMER: Duration = Duration::from_secs(30);
-/// The time that its running turns get afterwards.
+/// Time that a leased sidecar is given to finish its running actor calls after [`SIDECARS_TIMER`] has expired.
 const LAST_TURNS: Duration = Duration::from_secs(24);
 
-/// Time limits, by phase and sidecar version.
+/// Timeouts of the phases of a round. Some depend on the version of the sidecar.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// `--disseminate-timeout`. For sidecars the limit of UPDATE, for op-less test clients that of the whole round.
+    /// Value of `--disseminate-timeout`. For sidecars, it is the timeout for acknowledging an UPDATE. For upstream's
+    /// test clients (`SidecarVersion::OpLess`), it is the timeout of the whole round.
     pub disseminate: Duration,
-    /// Limit of LOCK. 1.17 ends its turns within it, and closes its stream after 5 s.
+    /// Timeout for acknowledging a LOCK. A 1.17 sidecar finishes its actor calls before it acknowledges, and closes its
+    /// stream 5 s after the LOCK.
     pub lock: Duration,
-    /// Limit for Raft to commit the table. After it the round continues with the current table, because 1.17 closes its
-    /// stream 5 s after a LOCK.
+    /// Timeout for Raft to commit the table. After it, the round is restarted without waiting for that table, because a
+    /// 1.17 sidecar closes its stream 5 s after a LOCK.
     pub commit: Duration,
-    /// How long after a LOCK a 1.16 sidecar may still run turns: 2 s, and some time to receive the LOCK and to cancel
-    /// them.
+    /// How long after a LOCK a 1.16 sidecar may still run actor calls: 2 s, plus some time to receive the LOCK and to
+    /// cancel the calls.
     pub v116_drain: Duration,
-    /// Limit of UNLOCK.
+    /// Timeout for acknowledging an UNLOCK.
     pub unlock: Duration,
     /// How long a 1.16 sidecar may stay locked. After 15 s it unlocks itself, and a later UNLOCK would leave it blocked
     /// in every following round.
@@ -49,16 +56,17 @@ impl Limits {
         }
     }
 
-    /// How long a host stays in the table after its stream was cut.
+    /// How long a host is held in the table after its stream was cut in this way.
     pub fn after(&self, cut: Cut) -> Duration {
         match cut {
             Cut::Broken => DRAIN,
-            // The silence has lasted for one of the limits, or until the keepalive ended it, which takes longer.
+            // Part of the sidecar's time to notice has passed: the silence has already lasted for one of the two
+            // timeouts, or until the keepalive ended the connection, which takes longer.
             Cut::Silent => NOTICED_AFTER.saturating_sub(self.lock.min(self.disseminate)) + DRAIN,
         }
     }
 
-    /// Op-less test clients have one limit for the whole round.
+    /// The timeout for acknowledging `phase`. Upstream's test clients have one timeout for the whole round instead.
     pub const fn of(&self, phase: Phase, sidecar_version: SidecarVersion) -> Duration {
         match (phase, sidecar_version) {
             (_, SidecarVersion::OpLess) | (Phase::Update, _) => self.disseminate,
@@ -72,21 +80,24 @@ impl Limits {
 pub struct Settings {
     pub limits: Limits,
     pub bounds: Bounds,
-    /// `--disseminate-coalesce-window`; zero adapts the delay to the load.
+    /// Value of `--disseminate-coalesce-window`: the time after a round in which changes are collected for the next
+    /// one. With zero, the delay adapts to the load.
     pub coalesce_window: Duration,
     /// How long a host stays in the table after its replica was lost.
     pub hold: Duration,
-    /// Whether this replica gives sidecars a [lease](super::Renewals).
+    /// Whether this replica gives sidecars a [lease](super::Renewals), so that they stop their actors by themselves
+    /// when it goes silent.
     pub leases: bool,
-    /// The least hold of a leased host, whichever replica has leased it.
+    /// Minimum time for which a host with a lease is held. It applies to leases from any replica, so also if `leases`
+    /// is off on this one.
     pub leased_hold: Duration,
-    /// How long a namespace without streams and hosts is remembered. Must be longer than a replica can keep streams
-    /// without a leader, because versions start at 1 again.
+    /// How long a namespace without streams and hosts is remembered. Its table versions start at 1 again afterwards, so
+    /// this must be longer than a replica can keep streams without a leader.
     pub forget: Duration,
 }
 
 impl Settings {
-    /// For how long this host is held, if others would be for `time`.
+    /// How long to hold a host: `time`, but at least `leased_hold` if the host has a lease.
     pub(super) fn hold_of(&self, is_leased: bool, time: Duration) -> Duration {
         if is_leased { time.max(self.leased_hold) } else { time }
     }

@@ -1,5 +1,5 @@
-//! A sidecar and its stream: what it reports, in which protocol, and whether that is allowed. Start reading at
-//! `stream`.
+//! What placement knows of a sidecar and its gRPC stream: the host and actor types that it reports, its protocol, and
+//! the checks and size limits that apply to it. Start reading at `stream`.
 
 pub mod absences;
 pub mod authorize;

@@ -1,6 +1,6 @@
-//! One version of the table that sidecars get, and the check for hosts whose actors they may place differently.
+//! One version of the table of actor hosts that sidecars get, and a check for host names that collide on the hash ring.
 //!
-//! This directory also has the hosts of the next table, and the records in which Raft replicates it.
+//! The submodules compute the next table, and split it into the records that Raft replicates.
 
 pub mod changes;
 pub mod holds;
@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use super::sidecar::host::Entry;
 
-/// Digits of the largest `i64`.
+/// Number of decimal digits of the largest `i64`.
 const MAX_DIGITS: usize = 19;
 
 /// The hosts of a namespace and their actor types. Tables with the same version are equal.
@@ -22,7 +22,7 @@ const MAX_DIGITS: usize = 19;
 pub struct Table {
     /// Version of the round that sent the table; 0 before the first round.
     pub version: u64,
-    /// By name; every host has actor types.
+    /// Hosts by name. Hosts without actor types are not listed.
     pub hosts: BTreeMap<Arc<str>, Arc<Entry>>,
 }
 
@@ -38,14 +38,17 @@ impl Table {
         types
     }
 
-    /// Two hosts of one type that share places on the hash ring, so that sidecars may name different owners for some
-    /// actors. A host has the hashes of its name followed by each number below `places`: `h:5000` and `h:50002` share
-    /// ten of them.
+    /// Finds two hosts of one actor type whose virtual nodes collide on the hash ring, so that sidecars may disagree on
+    /// the owners of some actors. Returns the shorter name first.
+    ///
+    /// `places` is the number of virtual nodes per host. A node is the hash of the host name followed by a number below
+    /// `places`. With 100 nodes, `h:5000` and `h:50002` share ten: for example, `h:5000` with 21 equals `h:50002`
+    /// with 1.
     pub fn sharing_places(&self, places: i64) -> Option<(&Arc<str>, &Arc<str>)> {
         self.hosts.iter().find_map(|(long, entry)| {
             let is_number = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
             let is_shared = |text: &str| text.parse::<i64>().is_ok_and(|number| number.saturating_mul(10) < places);
-            // Clients choose the names, which may consist of hundreds of digits.
+            // Only short suffixes are tried, because clients choose the names, which may consist of hundreds of digits.
             let ends = long.char_indices().rev().take(MAX_DIGITS).map(|(at, _)| long.split_at(at));
             let ends = ends.take_while(|(_, end)| is_number(end) && is_shared(end));
             ends.filter(|(_, end)| !end.starts_with('0')).find_map(|(short, _)| {

@@ -1,4 +1,7 @@
-//! Times by key. Every message needs the earliest, and a namespace may have thousands, so they are kept in order.
+//! A map from keys to points in time, such as deadlines, that is also sorted by time.
+//!
+//! The earliest time is looked up after every message from a sidecar, and a namespace may have thousands of entries, so
+//! that lookup must not scan the map.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
@@ -8,7 +11,9 @@ use super::moment::Moment;
 
 #[derive(Clone, Debug)]
 pub(super) struct Times<K> {
+    /// The time of each key.
     of: BTreeMap<K, Moment>,
+    /// The same entries, earliest first.
     ordered: BTreeSet<(Moment, K)>,
 }
 
@@ -39,7 +44,7 @@ impl<K: Clone + Ord> Times<K> {
         self.of.insert(key, at);
     }
 
-    /// Does nothing if the key has a time already.
+    /// Inserts the time only if the key has none yet.
     pub fn insert_new(&mut self, key: K, at: Moment) {
         if !self.of.contains_key(&key) {
             self.insert(key, at);
@@ -62,7 +67,7 @@ impl<K: Clone + Ord> Times<K> {
         self.ordered.first().map(|(at, _)| *at)
     }
 
-    /// Removes the keys whose time has come, and returns them.
+    /// Removes and returns the keys whose time is `now` or earlier.
     pub fn expire(&mut self, now: Moment) -> Vec<K> {
         let over: Vec<_> = self.ordered.iter().take_while(|(at, _)| *at <= now).map(|(_, key)| key.clone()).collect();
         for key in &over {
@@ -71,6 +76,7 @@ impl<K: Clone + Ord> Times<K> {
         over
     }
 
+    /// Moves every time later by `gap`.
     pub fn prolong(&mut self, gap: Duration) {
         let times = std::mem::take(self).of;
         self.extend(times.into_iter().map(|(key, at)| (key, at + gap)));

@@ -1,4 +1,5 @@
-//! Tells the operator which sidecars are absent.
+//! The gRPC method by which the operator asks for *absent* sidecars, which have lost their stream to placement and not
+//! reconnected. Only the leader can answer it.
 
 use identity::{Peer, SpiffeId};
 use proto::placement::absences::absences_server::{Absences, AbsencesServer};
@@ -13,7 +14,8 @@ pub const PATH: &str = "/daprcp.placement.v1.Absences/List";
 
 struct AbsenceService(HubHandle);
 
-/// `operator`: the only peer that may ask; `None` without mTLS.
+/// Serves a request for [`PATH`]. `operator` is the only identity that may call it. Without mTLS it is `None`, and any
+/// peer may.
 pub async fn answer(
     hub: &HubHandle,
     (peer, operator): (&Peer, Option<&SpiffeId>),

@@ -1,5 +1,8 @@
-//! Accepts the streams of sidecars: checks that there is a leader, then creates the queue and the reader of the stream.
-//! Handles requests itself instead of using a generated service, because orders are already encoded.
+//! Accepts the gRPC streams of sidecars: checks that there is a leader, then creates the send queue and the reader task
+//! of the stream.
+//!
+//! It handles the HTTP requests itself instead of using a generated tonic service, because each message to sidecars is
+//! encoded only once for all streams.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -24,18 +27,22 @@ use crate::outbox::Outbox;
 use crate::status::{Ending, status_in};
 use crate::wire::rendezvous::Requests;
 
-/// gRPC paths of the two protocols.
+/// gRPC path of the placement service's protocol, in which sidecars find actors on a hash ring.
 pub const RING_PATH: &str = "/dapr.proto.placement.v1.Placement/ReportDaprStatus";
+/// gRPC path of the scheduler's protocol, in which sidecars find actors by rendezvous hashing.
 pub const RENDEZVOUS_PATH: &str = "/dapr.proto.scheduler.v1.Scheduler/ReportActorTypes";
-/// How long a refusal waits for a leader to appear. Some sidecars retry without a pause.
+/// How long a new stream waits for a leader before it is refused. This also slows down sidecars that retry without
+/// backoff.
 const LEADER_WAIT_TIMEOUT: Duration = Duration::from_millis(500);
-/// Largest status report: names and actor types at their bounds, and the fields around them.
+/// Maximum size of a sidecar's message in bytes: names and actor types at their size limits, plus the encoding
+/// overhead.
 const MAX_MESSAGE: usize = MAX_TYPE_BYTES + 4 * MAX_TYPES + 4 * LONGEST_NAME;
 
 #[derive(Clone, Debug)]
 pub struct ServiceOptions {
-    /// Value of `--id`; part of refusals.
+    /// Value of `--id`. The error for a stream that is refused for lack of a leader names it.
     pub node: String,
+    /// Number of this replica in the ids of its streams.
     pub replica: u64,
     /// The identity of the operator; `None` without mTLS.
     pub operator: Option<SpiffeId>,
@@ -49,6 +56,7 @@ pub struct PlacementService {
     refused: Refused,
     unknown: UnknownMessages,
     readers: mpsc::Sender<Admitted>,
+    /// Sequence number of the next stream.
     next: Arc<AtomicU64>,
     leaving: Arc<AtomicBool>,
     log_limiter: Arc<LogLimiter<IpAddr>>,
@@ -75,16 +83,17 @@ impl PlacementService {
         (service, task)
     }
 
-    /// New streams are refused from now on, because the process stops.
+    /// Refuses all new streams from now on, because the process is shutting down.
     pub fn leave(&self) {
         self.leaving.store(true, Ordering::Release);
     }
 
-    /// The response contains the stream or a gRPC status. `last_read` is that of its connection.
+    /// Serves a request for [`RING_PATH`], or the operator's request for sidecars that have not reconnected.
+    /// `last_read` tracks when the request's connection last received data.
     pub async fn answer(&self, peer: &Peer, request: Request<Body>, last_read: LastRead) -> Response<Body> {
         match request.uri().path() {
             RING_PATH => self.serve(peer, Messages::Ring { stream: read(request.into_body()), last_read }).await,
-            // Boxed, so that the streams of sidecars do not need its memory.
+            // Boxed, so that this future does not add to the memory of every sidecar's stream.
             absences::PATH => {
                 Box::pin(absences::answer(&self.hub, (peer, self.options.operator.as_ref()), request)).await
             }
@@ -92,7 +101,7 @@ impl PlacementService {
         }
     }
 
-    /// Answers a request for [`RENDEZVOUS_PATH`]. `last_read` is that of its connection.
+    /// Serves a request for [`RENDEZVOUS_PATH`]. `last_read` tracks when the request's connection last received data.
     pub async fn answer_rendezvous(&self, peer: &Peer, body: Body, last_read: LastRead) -> Response<Body> {
         self.serve(peer, Messages::Rendezvous { stream: read(body), requests: Requests::default(), last_read }).await
     }
@@ -126,7 +135,8 @@ impl PlacementService {
         Ok(response)
     }
 
-    /// New streams need an open gate, and a leader: this replica or, with a lease, another one.
+    /// Waits up to [`LEADER_WAIT_TIMEOUT`] until this replica may serve `protocol`, and either leads or has a lease
+    /// from the leader.
     async fn require_leader(&self, protocol: Protocol) -> Result<(), Ending> {
         let (mut accepts, mut gate) = (self.hub.accepts(), self.hub.gate());
         let is_ready = async {

@@ -1,5 +1,5 @@
-//! Reads the messages of one stream, checks them, and forwards them to the hub. Limits the rate of messages. A panic
-//! ends only its stream.
+//! The reader task of one sidecar stream: it reads the sidecar's messages at a limited rate, checks them, and forwards
+//! them to the hub, which is the task that owns all streams. A panic in a reader ends only its own stream.
 
 use std::net::IpAddr;
 use std::panic::AssertUnwindSafe;
@@ -28,22 +28,25 @@ use crate::status::{Ending, refusal_label};
 use crate::wire;
 use crate::wire::rendezvous::Requests;
 
-/// Sidecars send their first report within about a second.
+/// Timeout for the first message of a stream. Sidecars send it within about a second.
 const FIRST_MESSAGE: Duration = Duration::from_secs(10);
-/// Accepted streams that wait for their reader task.
+/// Capacity of the queue of accepted streams that wait for their reader task to be spawned.
 const BACKLOG: usize = 64;
 
-/// Average time between two messages. Sidecars send one a second, and four in each round.
+/// Rate limit of a stream, as the minimum average time between two messages. Sidecars send one a second, and four for
+/// each new table.
 const PACE: Duration = Duration::from_millis(50);
-/// Messages that are read at once before the rate is limited.
+/// Burst size of the rate limit: this many messages are read without delay before [`PACE`] applies.
 const AT_ONCE: u32 = 32;
 
-/// A connection that ends after so long a silence was not closed by the sidecar. The server's keepalive waits longer.
+/// If a stream of the scheduler's protocol ends after its connection has been silent for this long, the sidecar did not
+/// close it. This is less than the server's keepalive needs to end a silent connection.
 const SILENCE: Duration = Duration::from_secs(4);
-/// The same for placement, whose keepalive may be set to as little as 2 s.
+/// Like [`SILENCE`], for the placement service's protocol, whose keepalive can be set to end a connection after as
+/// little as 2 s.
 const SILENCE_ON_RING: Duration = Duration::from_millis(1900);
 
-/// The messages of a stream.
+/// The incoming messages of a stream, in either protocol.
 pub(super) enum Messages {
     Ring { stream: Streaming<WireHost>, last_read: LastRead },
     Rendezvous { stream: Streaming<ReportActorTypesRequest>, requests: Requests, last_read: LastRead },
@@ -62,7 +65,8 @@ impl Messages {
         }
     }
 
-    /// Whether the sidecar may still run actors after this end.
+    /// Classifies the end of the stream. Returns `Some` if the connection went silent or broke, so that the sidecar may
+    /// still run actors.
     fn cut(&self, ending: &Ending) -> Option<Cut> {
         match self {
             Self::Rendezvous { last_read, .. } if last_read.elapsed() > SILENCE => Some(Cut::Silent),
@@ -92,12 +96,13 @@ pub(super) struct Reader {
     /// Counts streams that are refused.
     pub refused: Refused,
     pub unknown: UnknownMessages,
-    /// Address of the peer, and the limit of log lines for each address.
+    /// IP address of the peer, which is its key in `log_limiter`.
     pub address: IpAddr,
     pub log_limiter: Arc<LogLimiter<IpAddr>>,
 }
 
-/// The reader and the queue of an accepted stream. Boxed, because a task allocates twice the size of what it moves.
+/// The reader and the send queue of an accepted stream. The reader is boxed, because a task allocates twice the size of
+/// the values that are moved into it.
 pub(super) type Admitted = (Box<Reader>, Outbox);
 
 /// Runs the readers of all streams.
@@ -118,14 +123,15 @@ impl ReadersTask {
 
 impl Reader {
     async fn run(mut self: Box<Self>, outbox: Outbox) {
-        // Boxed, because opening needs memory that reading does not.
+        // Boxed, so that the memory for opening the stream is freed before the long time of reading it.
         let Some((hub, app)) = Box::pin(self.open(outbox)).await else { return };
         if AssertUnwindSafe(self.read(&hub, &app)).catch_unwind().await.is_err() {
             hub.send(Input::Closed { stream: self.stream, ending: Ending::Failed }).await;
         }
     }
 
-    /// Reads the first message and tells the hub. Also returns its namespace and app id; `None` if the stream ended.
+    /// Reads the first message and registers the stream with the hub. Returns the handle for further inputs, and the
+    /// sidecar's namespace and app id. Returns `None` if the stream was refused or has ended.
     async fn open(&mut self, outbox: Outbox) -> Option<(NamespaceHandle, [Arc<str>; 2])> {
         let first = match self.first().await {
             Ok(first) => first,
@@ -163,7 +169,7 @@ impl Reader {
         let stream = self.stream;
         let mut paced = Instant::now();
         loop {
-            // How far the stream is ahead of one message in each `PACE`.
+            // How far the stream is ahead of the allowed rate of one message per `PACE`.
             let ahead = paced.saturating_duration_since(Instant::now());
             paced = Instant::now() + ahead + PACE;
             let next = async {

@@ -1,4 +1,4 @@
-//! What the parts of the hub share.
+//! The options and handles that all parts of the hub share. The hub is the task that owns a replica's sidecar streams.
 
 use std::sync::Arc;
 
@@ -13,15 +13,18 @@ use crate::metrics::Metrics;
 
 #[derive(Clone, Debug)]
 pub struct HubOptions {
-    /// Used for every namespace.
+    /// Timeouts and size limits, which apply to every namespace.
     pub settings: Settings,
-    /// `--replicationFactor`, which is copied into each table.
+    /// Value of `--replicationFactor`: the virtual nodes per host on the sidecars' hash ring. It is sent with each
+    /// table.
     pub replication_factor: i64,
     /// Number of replicas in `--initial-cluster`.
     pub replicas: usize,
 }
 
+/// What the service provides to the hub.
 pub struct HubParts {
+    /// Which sidecar protocols this replica may currently serve.
     pub gate: watch::Receiver<Gate>,
     pub consensus: Consensus,
     pub clock: Clock,

@@ -1,7 +1,8 @@
-//! What only the leader does: it decides about the streams of all replicas.
+//! The leader's part of the hub: it decides about the sidecar streams of all replicas.
 //!
-//! Each event goes to the state machine of its namespace, and the commands of the state machine are carried out here.
-//! Orders go to the streams of this replica, and over links to those of the followers; records go to Raft.
+//! Each event goes to the state machine of its namespace, and the resulting commands are carried out here. *Orders*
+//! (LOCK, UPDATE, UNLOCK) go to this replica's own streams, and to those of each follower over that follower's *link*.
+//! Records go to Raft.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -27,12 +28,13 @@ use crate::metrics::{OfReason, OfSidecarVersion};
 use crate::status::Ending;
 use crate::wire;
 
-/// If a new leader knows no host, all sidecars are about to connect. The other replicas accept them only a moment
-/// later, when they have a lease. Each further round would interrupt the actors that have just started.
+/// How long a new leader of several replicas delays its first rounds if the tables have no hosts. All sidecars are then
+/// about to connect, but followers accept them only a moment later, once they have a lease from the leader. The delay
+/// lets them share one round, because each further round would interrupt actors that have just started.
 pub(super) const GATHER: Duration = Duration::from_secs(1);
-/// Longer rounds are logged with their slowest host.
+/// A round of LOCK, UPDATE and UNLOCK that takes longer than this is logged at info level, with its slowest host.
 const SLOW_ROUND: Duration = Duration::from_secs(1);
-/// gRPC's default limit for received messages, which sidecars use.
+/// gRPC's default size limit for received messages, in bytes. Sidecars use it, so a table must stay below it.
 const CLIENT_LIMIT: usize = 4 << 20;
 /// Delay before a record that was not committed is proposed again. Usually the leadership is lost by then.
 const PROPOSE_AGAIN: Duration = Duration::from_millis(50);
@@ -46,7 +48,7 @@ pub(super) struct Coordinator {
     proposals: JoinSet<Proposed>,
 }
 
-/// Result of a proposal.
+/// Result of proposing a record to Raft.
 pub(super) struct Proposed {
     namespace: Arc<str>,
     record: LedgerRecord,
@@ -54,7 +56,7 @@ pub(super) struct Proposed {
 }
 
 impl Coordinator {
-    /// Starts from the replicated state and the streams that this replica carries itself.
+    /// Starts a leadership from the replicated state and from this replica's own open streams.
     pub fn start(context: Arc<Context>, term: u64, ledgers: &Ledgers, local: &mut LocalStreams) -> Self {
         let now = context.clock.now();
         let is_empty = ledgers.values().all(|ledger| ledger.hosts.is_empty());
@@ -76,7 +78,8 @@ impl Coordinator {
         coordinator
     }
 
-    /// The leadership is lost. Streams stay open, because the next leader continues with them.
+    /// Removes the leader's metric series after leadership is lost. Streams stay open, because the next leader
+    /// continues with them.
     pub fn retire(self) {
         self.context.metrics.link_age.clear();
         for namespace in self.namespaces.names() {
@@ -109,16 +112,17 @@ impl Coordinator {
         self.namespaces.rearm(namespace);
     }
 
-    /// Delivers an event while leadership is being handed over. Only acknowledgements of a table count: the last one
-    /// unlocks the sidecars. The next leader knows this table, because it was committed before it was sent. Everything
-    /// else waits for that leader.
+    /// Delivers an event while leadership is being transferred. Only messages of sidecars during the UPDATE phase are
+    /// delivered, so that the last acknowledgement still unlocks the sidecars. That is safe, because the table was
+    /// committed before it was sent, so the next leader knows it. Other events are left to that leader.
     pub fn step_while_leaving(&mut self, local: &mut LocalStreams, namespace: &Arc<str>, event: Event) {
         if matches!(event, Event::Received { .. }) && self.namespaces.is_updating(namespace) {
             self.step(local, namespace, event);
         }
     }
 
-    /// A stream of this replica has ended. `event` says how.
+    /// Removes a stream of this replica that has ended, and delivers `event`, which says how it ended, to its
+    /// namespace.
     pub fn ended(&mut self, local: &mut LocalStreams, stream: StreamId, event: Event) {
         if let Some(namespace) = local.namespace(stream).cloned() {
             local.forget(stream);
@@ -144,7 +148,7 @@ impl Coordinator {
         self.end(local, &streams, &Ending::Failed);
     }
 
-    /// Returns the events that result.
+    /// Carries out one command, and returns the events that result from it at once, such as the delivery of an order.
     fn carry_out(&mut self, local: &mut LocalStreams, namespace: &Arc<str>, command: Command) -> Vec<Event> {
         match command {
             Command::Send { streams, order } => return self.send(local, namespace, &streams, &order),
@@ -195,7 +199,8 @@ impl Coordinator {
         events
     }
 
-    /// Ends streams on all replicas, after the state machine has forgotten them.
+    /// Ends streams on whichever replica has them. No event goes to the state machine, which must not know these
+    /// streams any more.
     fn end(&mut self, local: &mut LocalStreams, streams: &[StreamId], ending: &Ending) {
         let mut elsewhere: BTreeMap<u64, Vec<u64>> = BTreeMap::new();
         for stream in streams {
@@ -208,7 +213,8 @@ impl Coordinator {
         }
     }
 
-    /// Warns of a table that sidecars may soon refuse, or from which they may read different owners.
+    /// Logs a warning if a table is close to the size that sidecars refuse, or if two of its hosts collide on the hash
+    /// ring, so that sidecars may disagree on the owners of actors.
     fn inspect(&mut self, namespace: &Arc<str>, table: &Table, bytes: usize) {
         if bytes > CLIENT_LIMIT / 4 * 3
             && let Some(left_out) = self.context.log_limiter.next(namespace.clone())
@@ -291,9 +297,11 @@ impl Coordinator {
         self.namespaces.take_due(now)
     }
 
-    /// Before a sidecar's limit expires, drops links that are silent: a replica that is cut off may not have received
-    /// the order, and would not receive the order to end the stream. Limits that expired while this process was
-    /// suspended do not count.
+    /// If a namespace's deadline is due, first drops the links of followers that have been silent.
+    ///
+    /// A follower that is cut off may not have received the order that is timing out, and would not receive the command
+    /// to end the stream either. So it is treated as lost, which keeps its hosts in the table. Deadlines that passed
+    /// while this process was suspended drop no links.
     pub fn drop_quiet_followers(&mut self, local: &mut LocalStreams, now: Moment) {
         if self.next_deadline().is_some_and(|at| at <= now && now <= at + SUSPENDED_AFTER) {
             for replica in self.followers.quiet(now) {
@@ -309,14 +317,14 @@ impl Coordinator {
         }
     }
 
-    /// Drops a follower's link. Its streams stay open for a while, so its hosts are held.
+    /// Drops a follower's link. The follower keeps its streams open for a while, so its hosts are held in the table.
     fn lose(&mut self, local: &mut LocalStreams, replica: u64) {
         for namespace in self.followers.remove(replica) {
             self.step(local, &namespace, Event::Lost { replica });
         }
     }
 
-    /// A follower connected. Its announcement replaces everything known of its streams.
+    /// Adds a follower's new link. The list of streams that it announces replaces everything known about its streams.
     pub fn connected(
         &mut self,
         local: &mut LocalStreams,
@@ -347,14 +355,14 @@ impl Coordinator {
         }
     }
 
-    /// Handles a message while leadership is being handed over. Grants no lease.
+    /// Handles a follower's message while leadership is being transferred. Requests for a lease are not granted.
     pub fn receive_while_leaving(&mut self, local: &mut LocalStreams, from: LinkId, message: FollowerMessage) {
         for (namespace, event) in self.followers.receive(from, message) {
             self.step_while_leaving(local, &namespace, event);
         }
     }
 
-    /// What the state endpoint lists.
+    /// The namespaces and hosts that `/placement/state` lists.
     pub fn summaries(&self) -> Vec<NamespaceSummary> {
         self.namespaces.summaries()
     }

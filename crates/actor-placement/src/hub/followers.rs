@@ -1,5 +1,8 @@
-//! The followers that are connected to this leader, and the streams that they carry. A follower that is too slow loses
-//! its link, and its next one starts from a full announcement.
+//! The leader's view of its followers: the *link* (a gRPC stream) to each, and the sidecar streams that each follower
+//! forwards over it.
+//!
+//! A follower that is too slow loses its link, and begins the next one by announcing all its streams again. An *order*
+//! is a LOCK, UPDATE or UNLOCK for sidecars.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -16,13 +19,13 @@ use crate::core::{Cut, Event, Moment, StreamId, StreamState};
 use crate::metrics::OfReplica;
 use crate::status::{Ending, status};
 
-/// When a limit of a sidecar expires, a link without messages for this long is dropped. Must be below the shortest
-/// limit, that of LOCK.
+/// When a sidecar's acknowledgement times out, links that have been silent for this long are dropped first, because the
+/// follower may be at fault. Must be below the shortest timeout, that of LOCK.
 const QUIET: Duration = Duration::from_millis(700);
 
 pub(super) struct Followers {
     context: Arc<Context>,
-    /// By number of the replica.
+    /// The current link of each follower, by replica number.
     links: BTreeMap<u64, Link>,
 }
 
@@ -33,15 +36,15 @@ pub(super) struct LinkId {
     pub number: u64,
 }
 
-/// Dropping it closes the link.
+/// The link to one follower. Dropping this value closes the link.
 struct Link {
     number: u64,
     since: Moment,
     /// Value of the follower's `--id`.
     name: String,
-    /// `None` after the queue was full: a lost order must not be followed by others.
+    /// The send queue. `None` once it has overflowed, because no message may follow one that was dropped.
     to_follower: Option<mpsc::Sender<Result<ToFollower, Status>>>,
-    /// Namespace of each stream that the follower carries.
+    /// The namespace of each of the follower's streams, by `StreamId::seq`.
     streams: HashMap<u64, Arc<str>>,
     last_message: Moment,
 }
@@ -70,17 +73,17 @@ impl Followers {
         link.streams.into_values().collect()
     }
 
-    /// False for a link that was replaced by a newer one.
+    /// Whether this is the current link of its follower, and not one that was dropped or replaced.
     pub fn contains(&self, id: LinkId) -> bool {
         self.links.get(&id.replica).is_some_and(|link| link.number == id.number)
     }
 
-    /// Followers that are silent, or do not read their orders.
+    /// The followers whose link has exceeded its idle timeout, or whose send queue has overflowed.
     pub fn lost(&self, now: Moment) -> Vec<u64> {
         self.find(|link| link.to_follower.is_none() || now - link.last_message > SILENCE_TIMEOUT)
     }
 
-    /// Followers that may be cut off.
+    /// The followers that have been silent for longer than [`QUIET`], and so may be cut off.
     pub fn quiet(&self, now: Moment) -> Vec<u64> {
         self.find(|link| now - link.last_message > QUIET)
     }
@@ -143,7 +146,8 @@ impl Followers {
         event.into_iter().collect()
     }
 
-    /// Grants a follower the lease that it asked for. `asked`: time in its request.
+    /// Grants a follower the lease that lets it keep its streams. `asked` is the timestamp in its request, which is
+    /// echoed because the lease counts from then.
     pub fn grant(&mut self, id: LinkId, asked: u64) {
         if self.contains(id) {
             self.send(id.replica, LeaderMessage::Granted(asked));
@@ -187,7 +191,8 @@ impl Followers {
 }
 
 impl Link {
-    /// Takes in streams that the follower already carries.
+    /// Registers the streams that the follower announces as already open, and returns an event for each of their
+    /// namespaces.
     fn resume(&mut self, now: Moment, announce: Announce) -> Vec<(Arc<str>, Event)> {
         let mut events = Vec::new();
         for (namespace, streams) in messages::read_announce(announce, now) {

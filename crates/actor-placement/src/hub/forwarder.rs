@@ -1,7 +1,9 @@
-//! What only a follower does: it forwards the messages of its streams to the leader, and carries out the leader's
-//! orders.
+//! The follower's part of the hub: it forwards the messages of its sidecars to the leader, and delivers the
+//! leader's *orders* (LOCK, UPDATE, UNLOCK) to them.
 //!
-//! A link to the leader that is too slow is dropped, and the next one starts from a full announcement.
+//! Both travel over the *link*, a gRPC stream to the leader. A link that is too slow is dropped, and the next one
+//! begins by announcing all streams of this replica again. The follower also asks over it for the *lease* that lets it
+//! keep its streams.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,7 +39,7 @@ impl Forwarder {
         }
     }
 
-    /// The link with this number has ended.
+    /// Drops the current link if it has this number. The end of an earlier link is ignored.
     pub fn disconnected(&mut self, link: u64) {
         self.uplink.take_if(|uplink| uplink.number == link);
     }
@@ -50,7 +52,7 @@ impl Forwarder {
         self.uplink.take_if(|uplink| uplink.last_message.is_some_and(|last| now - last > SILENCE_TIMEOUT));
     }
 
-    /// Waits until there is room for messages of sidecars.
+    /// Applies backpressure: waits until the queue to the leader has room for more messages of sidecars.
     pub async fn room(&self) {
         if let Some(uplink) = &self.uplink {
             uplink.room().await;
@@ -70,22 +72,24 @@ impl Forwarder {
         self.send(FollowerMessage::Received(messages::received(stream.seq, message)));
     }
 
-    /// Reports streams whose orders are not written yet.
+    /// Tells the leader that these streams still have orders in their send queues.
     pub fn unwritten(&mut self, streams: impl Iterator<Item = StreamId>) {
         self.send(FollowerMessage::Unwritten(Streams { seqs: streams.map(|stream| stream.seq).collect() }));
     }
 
-    /// The stream has ended, because the sidecar closed it or did not read its orders.
+    /// Tells the leader that a stream has ended, because the sidecar closed it or did not read its orders.
     pub fn closed(&mut self, local: &mut LocalStreams, stream: StreamId) {
         if local.namespace(stream).is_none() {
             return;
         }
-        // A leader that is lost or hands over handles no more messages, although its link may still be open.
+        // Remember the end for the next leader: one that has failed or is transferring leadership handles no more
+        // messages, although its link may still be open.
         local.remember_end(stream);
         self.send(FollowerMessage::Closed(stream.seq));
     }
 
-    /// The stream has ended, and its sidecar may still run actors. A leader that does not get this holds the host anyway.
+    /// Tells the leader that a stream has ended while its sidecar may still run actors. The end is not remembered,
+    /// because a leader that misses this message keeps the host in the table for a while anyway.
     pub fn cut(&mut self, local: &mut LocalStreams, stream: StreamId, cut: Cut) {
         local.forget(stream);
         self.send(match cut {
@@ -94,7 +98,7 @@ impl Forwarder {
         });
     }
 
-    /// Does nothing without a link.
+    /// Queues a message for the leader, and drops the link if its queue is full or closed. Does nothing without a link.
     fn send(&mut self, message: FollowerMessage) {
         let Some(uplink) = &self.uplink else { return };
         if uplink.to_leader.try_send(ToLeader { message: Some(message) }).is_err() {
@@ -103,7 +107,7 @@ impl Forwarder {
         }
     }
 
-    /// Handles a message of the leader. Ignores earlier links.
+    /// Handles a message of the leader. Messages from earlier links are ignored.
     pub fn receive(&mut self, local: &mut LocalStreams, link: u64, message: LeaderMessage) {
         let now = self.context.clock.now();
         let Some(uplink) = self.uplink.as_mut().filter(|uplink| uplink.number == link) else { return };

@@ -1,13 +1,17 @@
-//! Which sidecars a replica may serve. The scheduler serves none while a placement service runs.
+//! A switch for which sidecar protocols a replica may serve. The scheduler uses it to place no actors while a separate
+//! placement service runs.
 
 use tokio::sync::watch;
 
 use crate::core::Protocol;
 
-/// When a protocol is no longer allowed, its streams end. The default allows none.
+/// The protocols that may be served. When one is no longer allowed, its open streams are ended. The default allows
+/// none.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Gate {
+    /// Whether the placement service's protocol, `ReportDaprStatus`, is allowed.
     pub ring: bool,
+    /// Whether the scheduler's protocol, `ReportActorTypes`, is allowed.
     pub rendezvous: bool,
 }
 

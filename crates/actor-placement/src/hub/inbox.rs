@@ -1,8 +1,10 @@
-//! Queues of inputs, and the handles that fill them.
+//! The input queues of the hub, which is the task that owns a replica's sidecar streams, and the handles that fill
+//! them.
 //!
-//! A link carries leases and the messages of all streams of a replica. So links have their own queue, and the hub takes
-//! from both queues in turn. In the queue of streams each namespace has a limited number of permits: however many
-//! streams it has, it delays the others only by these.
+//! A *link* between a follower and the leader carries the follower's lease requests and the messages of all its
+//! streams. So links have their own queue, and the hub alternates between it and the queue of streams. In the queue of
+//! streams, each namespace has a limited number of permits. However many streams a namespace has, it can put only that
+//! many inputs ahead of another namespace.
 
 use std::sync::Arc;
 
@@ -12,12 +14,13 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 
 use super::{Gate, Input, NamespaceSummary};
 
-/// Senders wait while a queue contains this many inputs, or this many of their namespace.
+/// Capacity of each queue, and the number of permits of each namespace. Senders wait when either is used up.
 const CAPACITY: usize = 1024;
 
 pub(super) struct Inbox {
     links: mpsc::Receiver<Input>,
     streams: mpsc::Receiver<(Input, OwnedSemaphorePermit)>,
+    /// Whether the last input came from a stream, so that the queue of links has priority next.
     is_turn_of_links: bool,
 }
 
@@ -46,7 +49,8 @@ impl Inbox {
         (Self { links, streams, is_turn_of_links: false }, handle)
     }
 
-    /// Inputs of streams are taken only after `room` has ended.
+    /// Waits for the next input, alternating between both queues. Inputs of streams are taken only once the future
+    /// `room` has completed, which lets the caller apply backpressure to them.
     pub async fn next(&mut self, room: impl Future<Output = ()>) -> Option<Input> {
         let Self { links, streams, is_turn_of_links } = self;
         if std::mem::take(is_turn_of_links)
@@ -79,20 +83,20 @@ impl Inbox {
 }
 
 impl HubHandle {
-    /// Sends an input that does not come from a stream. Does nothing during shutdown, when the hub has ended.
+    /// Sends an input that does not come from a sidecar's stream. Does nothing during shutdown, when the hub has ended.
     pub async fn send(&self, input: Input) {
-        // Reserves first: a future that waits in `send` would contain the input twice.
+        // Reserve a slot first, to keep this future small: one that waits in `send` would store the input twice.
         if let Ok(permit) = self.links.reserve().await {
             permit.send(input);
         }
     }
 
-    /// For the streams of `namespace`.
+    /// Returns the handle through which the streams of `namespace` send their inputs.
     pub fn of_namespace(&self, namespace: Arc<str>) -> NamespaceHandle {
         NamespaceHandle { streams: self.streams.clone(), permits: self.permits.of(namespace) }
     }
 
-    /// Whether this replica accepts new streams: it leads, or has a lease of the leader.
+    /// Whether this replica accepts new streams: it leads, or has a valid lease from the leader.
     pub fn accepts(&self) -> watch::Receiver<bool> {
         self.accepts.clone()
     }
@@ -101,14 +105,14 @@ impl HubHandle {
         self.gate.clone()
     }
 
-    /// `None` on a follower.
+    /// Asks the hub for all namespaces with their hosts. Returns `None` on a follower.
     pub async fn summaries(&self) -> Option<Vec<NamespaceSummary>> {
         let (reply, summaries) = oneshot::channel();
         self.send(Input::Summarize(reply)).await;
         summaries.await.ok().flatten()
     }
 
-    /// `None` on a follower.
+    /// Asks the hub which sidecars have lost their stream and not reconnected. Returns `None` on a follower.
     pub async fn absences(&self, request: ListAbsences) -> Option<AbsenceList> {
         let (reply, list) = oneshot::channel();
         self.send(Input::ListAbsences(request, reply)).await;
@@ -117,7 +121,7 @@ impl HubHandle {
 }
 
 impl NamespaceHandle {
-    /// Does nothing during shutdown, when the hub has ended.
+    /// Sends an input once the namespace has a free permit. Does nothing during shutdown, when the hub has ended.
     pub async fn send(&self, input: Input) {
         let Ok(of_namespace) = Arc::clone(&self.permits).acquire_owned().await else { return };
         if let Ok(permit) = self.streams.reserve().await {

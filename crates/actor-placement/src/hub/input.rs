@@ -1,4 +1,5 @@
-//! Inputs of the hub.
+//! Inputs of the hub, the task that owns this replica's sidecar streams. They come from those streams, from the *links*
+//! over which followers forward their streams to the leader, and from status requests.
 
 use std::sync::Arc;
 
@@ -14,7 +15,7 @@ use crate::status::Ending;
 
 #[derive(Debug)]
 pub enum Input {
-    /// The first message of a stream was accepted.
+    /// A sidecar opened a stream, and its first message passed the checks.
     Opened {
         stream: StreamId,
         namespace: Arc<str>,
@@ -22,24 +23,24 @@ pub enum Input {
         sidecar_version: SidecarVersion,
         outbox: Outbox,
     },
-    /// A later message was accepted.
+    /// A later message on a stream passed the checks.
     Received {
         stream: StreamId,
         message: Message,
     },
-    /// No more messages are read from the stream.
+    /// The reader of the stream has stopped, for the reason in `ending`.
     Closed {
         stream: StreamId,
         ending: Ending,
     },
-    /// The same, while the sidecar may still run actors.
+    /// Like `Closed`, but the connection broke or went silent, so the sidecar may still run actors.
     Cut {
         stream: StreamId,
         cut: Cut,
         ending: Ending,
     },
     FollowerConnected {
-        /// Number of the link.
+        /// Distinguishes this link from earlier ones of the same follower.
         link: u64,
         announce: Announce,
         to_follower: mpsc::Sender<Result<ToFollower, Status>>,
@@ -61,20 +62,21 @@ pub enum Input {
     LeaderDisconnected {
         link: u64,
     },
-    /// The state endpoint asks for its content.
+    /// Asks for the content of `/placement/state`. A follower answers `None`.
     Summarize(oneshot::Sender<Option<Vec<NamespaceSummary>>>),
-    /// The operator asks which sidecars are absent. Only a leader answers.
+    /// The operator asks which sidecars have lost their stream and not reconnected. Only a leader answers.
     ListAbsences(ListAbsences, oneshot::Sender<AbsenceList>),
-    /// The process stops. The hub accepts no more streams, and leadership is being handed over.
+    /// The process is shutting down. The hub accepts no more streams, and leadership is being transferred.
     Leave,
 }
 
-/// A namespace in the state endpoint.
+/// One namespace, as `/placement/state` lists it.
 #[derive(Clone, Debug)]
 pub struct NamespaceSummary {
     pub namespace: Arc<str>,
     pub version: u64,
     pub protocol: Protocol,
-    /// With the versions of their sidecars; `None` for held hosts.
+    /// Each host with the version of its sidecar. The version is `None` for a host that has lost its stream and is
+    /// still in the table.
     pub hosts: Vec<(Host, Option<SidecarVersion>)>,
 }

@@ -1,5 +1,8 @@
-//! The streams that this replica carries, whether it leads or not: the queues of their orders, and the lease that lets
-//! the replica keep them.
+//! The sidecar streams that are connected to this replica, whether it leads or not, and their send queues for the
+//! leader's *orders* (LOCK, UPDATE, UNLOCK).
+//!
+//! There are two kinds of leases here. The replica's lease, which a leader renews, lets it keep its streams. A
+//! sidecar's lease, which this replica renews if the feature is on, lets that sidecar run actors.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -26,10 +29,12 @@ pub(super) struct LocalStreams {
     /// Whether new streams are accepted.
     accepts: watch::Sender<bool>,
     streams: ReplicaStreams,
+    /// The send queue of each open stream.
     outboxes: HashMap<StreamId, Outbox>,
     translator: Translator,
+    /// The leases of the sidecars.
     renewals: Renewals<Bytes>,
-    /// Streams whose queue may still contain orders.
+    /// Streams whose send queue may still contain orders.
     behind: BTreeSet<StreamId>,
 }
 
@@ -49,7 +54,8 @@ impl LocalStreams {
         }
     }
 
-    /// `asked`: when the leader was asked, or when this replica was last proven to be the leader.
+    /// Renews the replica's lease, counting from `asked`. On a follower, that is when it sent the request that the
+    /// leader granted. On the leader, it is when its leadership was last confirmed.
     pub fn renew_lease(&mut self, asked: Moment) {
         self.lease.renew(asked);
     }
@@ -58,23 +64,24 @@ impl LocalStreams {
         self.lease.revoke();
     }
 
-    /// Age of the lease, or the time without any.
+    /// Age of the replica's lease. If it has none, the uptime of the process.
     pub fn lease_age(&self, now: Moment) -> Duration {
         self.lease.age(now).unwrap_or_else(|| self.context.clock.uptime())
     }
 
-    /// Publishes whether new streams are accepted.
+    /// Tells the gRPC service whether to accept new streams, which it may while the replica's lease is valid.
     pub fn publish(&self, now: Moment) {
         let accepts = self.lease.is_valid(now);
         self.accepts.send_if_modified(|known| std::mem::replace(known, accepts) != accepts);
     }
 
-    /// Ends all streams if the lease has expired, and forgets those that ended before. Returns whether any were open.
+    /// If the replica's lease and its grace period have expired, ends all streams, and also forgets ended streams that
+    /// were remembered for the next leader. Returns whether it ended any open stream.
     pub fn end_without_lease(&mut self, now: Moment) -> bool {
         if !self.lease.is_over(now) {
             return false;
         }
-        // First, so that a sidecar that reconnects at once is refused.
+        // Publish before ending the streams, so that a sidecar that reconnects at once is refused.
         self.publish(now);
         let loses_streams = !self.outboxes.is_empty();
         self.end_all(&Ending::LostLeadership);
@@ -97,7 +104,8 @@ impl LocalStreams {
         self.outboxes.contains_key(&stream)
     }
 
-    /// Whether the sidecar of this stream stops its actors by itself when it hears nothing any more.
+    /// Whether the sidecar of this stream stops its actors by itself when the replica goes silent, because it has a
+    /// lease or sends pings.
     pub fn notices_silence(&self, stream: StreamId) -> bool {
         let sends_pings = |outbox: &Outbox| outbox.protocol() == Protocol::Rendezvous;
         self.renewals.contains(stream) || self.outboxes.get(&stream).is_some_and(sends_pings)
@@ -116,20 +124,20 @@ impl LocalStreams {
         self.streams.announce(now)
     }
 
-    /// Open streams that the gate does not admit.
+    /// The open streams whose protocol `gate` does not allow.
     pub fn shut_out(&self, gate: Gate) -> BTreeSet<StreamId> {
         self.outboxes.iter().filter(|(_, outbox)| !gate.admits(outbox.protocol())).map(|(stream, _)| *stream).collect()
     }
 
-    /// Adds a stream, and notes in `state` whether it is leased. Refuses it without a valid lease of this replica or at
-    /// a closed gate, and returns false.
+    /// Adds a stream, and records in `state` whether its sidecar gets a lease. Refuses the stream and returns false if
+    /// the replica's own lease is not valid, or if `gate` does not allow its protocol.
     pub fn open(&mut self, namespace: Arc<str>, state: &mut StreamState, outbox: Outbox, gate: Gate) -> bool {
         if !self.lease.is_valid(state.opened) || !gate.admits(outbox.protocol()) {
             outbox.end(&Ending::NotLeader { node: self.context.consensus.name().to_owned() });
             return false;
         }
         if outbox.protocol() == Protocol::Rendezvous {
-            // The stream may have ended. Its reader reports that.
+            // A failure is ignored: it means that the stream has ended, which its reader reports.
             let _queued = outbox.send(self.translator.open(state.opened, state.stream, namespace.clone()));
         }
         state.host.leased = self.context.options.settings.leases && self.lease_to(&namespace, state);
@@ -138,6 +146,7 @@ impl LocalStreams {
         true
     }
 
+    /// Tries to give a new stream's sidecar a lease, and returns whether it got one.
     fn lease_to(&mut self, namespace: &Arc<str>, state: &StreamState) -> bool {
         let grant = self.renewals.open(namespace, state);
         if grant == Grant::Withdrawn {
@@ -153,13 +162,15 @@ impl LocalStreams {
         grant == Grant::Leased
     }
 
-    /// Records a message of a sidecar. Returns whether the leader needs it.
+    /// Records a message of a sidecar. Returns whether to pass it on to the leader, which needs neither
+    /// acknowledgements of lease renewals nor the repeated reports of daprd 1.16.
     pub fn receive(&mut self, stream: StreamId, message: &Message) -> bool {
         let now = self.context.clock.now();
         !self.renewals.answers_renewal(now, stream, message.operation) && self.streams.received(stream, message)
     }
 
-    /// Puts an order into the queue of a stream. If the queue is full, ends the stream; the caller must forget it.
+    /// Puts an order into the send queue of a stream. If the queue is full, the stream is ended, and the caller must
+    /// then call `forget` or `remember_end`.
     pub fn deliver(&mut self, stream: StreamId, delivery: &mut Delivery) -> Result<(), NotQueued> {
         let Some(outbox) = self.outboxes.get(&stream) else { return Err(NotQueued) };
         let now = self.context.clock.now();
@@ -185,7 +196,8 @@ impl LocalStreams {
         Err(NotQueued)
     }
 
-    /// Keeps sidecars from giving up their streams: those that wait for an UNLOCK, and the leased ones.
+    /// Sends the periodic LOCKs that keep sidecars from timing out: lease renewals, and repeats for sidecars of the
+    /// scheduler's protocol that are waiting for an UNLOCK.
     pub fn lock_again(&mut self, now: Moment) {
         let has_room = |stream| self.outboxes.get(&stream).is_some_and(|outbox| !outbox.is_behind());
         let renewals = self.renewals.due(now, has_room).into_iter();
@@ -202,7 +214,7 @@ impl LocalStreams {
         self.outboxes.remove(&stream)
     }
 
-    /// Streams whose orders are not written yet.
+    /// The streams that still have orders in their send queue, by namespace.
     pub fn unwritten(&mut self) -> BTreeMap<Arc<str>, Vec<StreamId>> {
         let outboxes = &self.outboxes;
         self.behind.retain(|stream| outboxes.get(stream).is_some_and(Outbox::is_behind));
@@ -210,16 +222,16 @@ impl LocalStreams {
         by_namespace(self.behind.iter().filter_map(of))
     }
 
-    /// Notes an end that may be the expiry of a lease. Not for a silent connection: the server's keepalive ends that
-    /// in the same way, long before any supported timer.
+    /// If the sidecar itself closed the stream, checks whether its lease may have expired. A silent connection does not
+    /// count: the server's keepalive ends that long before any supported lease timer could.
     pub fn note_expiry(&mut self, stream: StreamId, ending: &Ending) {
         if matches!(ending, Ending::HalfClosed | Ending::Transport(Code::Cancelled, _)) {
             self.renewals.closed_by_sidecar(self.context.clock.now(), stream);
         }
     }
 
-    /// Ends the queue of a stream that its sidecar closed; the caller must forget the stream. Returns false if
-    /// placement has ended the stream before.
+    /// Ends the send queue of a stream whose connection is over. The caller must then call `forget` or `remember_end`.
+    /// Returns false if placement had already ended the stream.
     pub fn close(&mut self, stream: StreamId, ending: &Ending) -> bool {
         let Some(outbox) = self.remove(stream) else { return false };
         if *ending == Ending::Failed {
@@ -229,22 +241,24 @@ impl LocalStreams {
         true
     }
 
-    /// The stream has ended, and the leader knows that.
+    /// Forgets a stream that has ended and whose end need not be announced to a leader.
     pub fn forget(&mut self, stream: StreamId) {
         self.streams.forget(stream);
     }
 
-    /// The stream has ended. This is reported to each new leader, until one has received it.
+    /// Remembers that a stream has ended, so that this is announced to each new leader until one has received it.
     pub fn remember_end(&mut self, stream: StreamId) {
         self.streams.remember_end(self.context.clock.now(), stream);
     }
 
-    /// A leader has received all ends that were reported before `until`.
+    /// Forgets the ended streams whose end was reported before `until`. Call it when a leader has confirmed all
+    /// messages that were sent before that time.
     pub fn forget_ends(&mut self, until: Moment) {
         self.streams.forget_ends(until);
     }
 
-    /// Ends a stream as the leader decided. Returns false if it is not here, or has ended before.
+    /// Ends and forgets a stream on the leader's command. Returns false if the stream is on another replica, or has
+    /// already ended.
     pub fn end(&mut self, stream: StreamId, ending: &Ending) -> bool {
         self.streams.forget(stream);
         let Some(outbox) = self.remove(stream) else { return false };

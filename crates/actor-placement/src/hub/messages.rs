@@ -1,4 +1,5 @@
-//! Converts between the messages of links and the types of the core.
+//! Converts between the types of `core` and the protobuf messages of *links*, over which followers forward the streams
+//! of their sidecars to the leader. Points in time are sent as ages, so the replicas need no common clock.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,20 +13,23 @@ pub use proto::placement::links::{Announce, End, Orders, Received, Stream, Strea
 
 use crate::core::{Host, Message, Moment, Operation, OrderId, OrderKind, SidecarVersion, StreamId, StreamState};
 
-/// Size of one announcement. Smaller ones let messages of other namespaces pass between them.
+/// Maximum bytes of streams in one `Announce` message. A long list is split, so that messages of other namespaces can
+/// be handled between its parts.
 const ANNOUNCED_AT_ONCE: usize = 256 << 10;
 
-/// Operations by number. Append only.
+/// The index of an operation in this list is its number on the wire, so only append to it.
 const OPERATIONS: [Operation; 6] =
     [Operation::Unknown, Operation::Report, Operation::Lock, Operation::Update, Operation::Unlock, Operation::Other];
 
-/// Orders by number. Append only.
+/// The index of an order kind in this list is its number on the wire, so only append to it.
 const ORDERS: [OrderKind; 3] = [OrderKind::Lock, OrderKind::Update, OrderKind::Unlock];
 
+/// The wire number of a value: its index in `among`.
 fn number<T: PartialEq>(of: &T, among: &[T]) -> u32 {
     among.iter().position(|one| one == of).and_then(|at| u32::try_from(at).ok()).unwrap_or(u32::MAX)
 }
 
+/// The value with this wire number, or `None` if the number is unknown.
 fn at<T: Copy>(number: u32, among: &[T]) -> Option<T> {
     usize::try_from(number).ok().and_then(|at| among.get(at).copied())
 }
@@ -54,7 +58,8 @@ pub fn describe(now: Moment, namespace: &Arc<str>, state: &StreamState) -> Strea
     }
 }
 
-/// `None` if this replica does not know the version of the sidecar.
+/// Decodes a stream of the follower `replica`, with its namespace. Returns `None` if this replica does not know the
+/// sidecar version.
 pub fn read_stream(stream: Stream, now: Moment, replica: u64) -> Option<(Arc<str>, StreamState)> {
     let sidecar_version = at(stream.sidecar_version, &SidecarVersion::ALL)?;
     let host = Host {
@@ -79,7 +84,8 @@ pub fn read_stream(stream: Stream, now: Moment, replica: u64) -> Option<(Arc<str
     Some((stream.namespace.into(), state))
 }
 
-/// Splits the announcement into messages of limited size; returns at least one.
+/// Encodes all streams of a follower, which it announces on a new link, as messages of limited size. Returns at least
+/// one message.
 pub fn announce(now: Moment, replica: u64, streams: &BTreeMap<Arc<str>, Vec<StreamState>>) -> Vec<Announce> {
     let mut parts = vec![Announce { replica, streams: Vec::new() }];
     let mut filled = 0;
@@ -123,7 +129,7 @@ pub fn orders(seqs: Vec<u64>, order: OrderId, frame: Bytes) -> Orders {
     Orders { seqs, kind: number(&order.kind, &ORDERS), version: order.version, frame }
 }
 
-/// `None` if this replica does not know the order.
+/// Decodes the kind and version of an order. Returns `None` if this replica does not know the kind.
 pub fn read_order(orders: &Orders) -> Option<OrderId> {
     at(orders.kind, &ORDERS).map(|kind| OrderId { kind, version: orders.version })
 }

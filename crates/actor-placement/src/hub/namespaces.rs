@@ -1,4 +1,5 @@
-//! The state machines of all namespaces, on the leader, with their deadlines and the size of their tables.
+//! The leader's state machines, one for each namespace, with their next deadlines and the total size of their tables of
+//! actor hosts. A panic in one state machine does not affect the others.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -12,18 +13,21 @@ use super::context::Context;
 use crate::core::{Command, Dissemination, Event, Excess, Ledger, Moment, Phase, Protocol, Table};
 use crate::metrics::{NamespaceGauges, gauge};
 
-/// Most namespaces, as many as Kubernetes supports. Without mTLS any client can name new ones.
+/// Maximum number of namespaces, which is as many as Kubernetes supports. A limit is needed because without mTLS any
+/// client can make up new ones.
 const MOST: usize = 10_000;
 
-/// In release builds a panic ends only the namespace. Debug builds let it through, so that simulations fail.
+/// Whether a panic in a state machine is caught, so that it ends only that namespace's streams. This is so in release
+/// builds and unit tests. Other debug builds let the panic through, so that simulations fail.
 const ENDS_ALONE: bool = cfg!(test) || !cfg!(debug_assertions);
 
 pub(super) struct Namespaces {
     context: Arc<Context>,
-    /// No namespace has its first round before.
+    /// No namespace starts a round before this time, so that sidecars that connect together get their first table
+    /// together.
     gathers_until: Option<Moment>,
     all: BTreeMap<Arc<str>, Namespace>,
-    /// Sum over all namespaces.
+    /// Estimated total size of the tables of all namespaces, in bytes.
     table_bytes: usize,
     deadlines: BTreeSet<(Moment, Arc<str>)>,
 }
@@ -33,9 +37,9 @@ pub(super) struct Namespaces {
 pub(super) struct Totals {
     /// Streams that wait for their first table.
     pub queued: usize,
-    /// Hosts that stay in a table although their stream was lost.
+    /// *Held* hosts, which stay in a table although their stream was lost.
     pub held: usize,
-    /// Namespaces in which new hosts wait for held ones.
+    /// Namespaces in which new hosts get no actors until the held hosts have reconnected or expired.
     pub waiting: usize,
     /// How long the oldest proposed table has been waiting for Raft.
     pub commit: Duration,
@@ -47,9 +51,10 @@ struct Namespace {
     machine: Dissemination,
     deadline: Option<Moment>,
     gauges: NamespaceGauges,
-    /// Included in the sum over all namespaces.
+    /// This namespace's share of `Namespaces::table_bytes`.
     table_bytes: usize,
-    /// Hosts of the last table that share places on the hash ring.
+    /// Two hosts of the last table whose virtual nodes collide on the hash ring. Kept so that the warning is not
+    /// repeated for each table.
     alike: Option<[Arc<str>; 2]>,
 }
 
@@ -87,7 +92,7 @@ impl Namespaces {
         self.all.get(namespace).map(|state| state.machine.protocol()).unwrap_or_default()
     }
 
-    /// Fails if there can be no further namespace.
+    /// Fails if the maximum number of namespaces has been reached.
     pub fn find_room(&self) -> Result<(), Excess> {
         Excess::check("namespaces", self.all.len() + 1, MOST)
     }
@@ -96,8 +101,8 @@ impl Namespaces {
         self.all.keys().cloned().collect()
     }
 
-    /// Returns `None` if the state machine panicked. After the last of several steps, the caller must call
-    /// [`Namespaces::rearm`].
+    /// Delivers an event to a namespace, and returns its commands. Returns `None` if the state machine panicked or does
+    /// not exist. After the last of several steps, the caller must call [`Namespaces::rearm`].
     pub fn step(&mut self, now: Moment, namespace: &Arc<str>, event: Event) -> Option<Vec<Command>> {
         self.all.get_mut(namespace)?.step(now, event, &mut self.table_bytes)
     }
@@ -111,7 +116,7 @@ impl Namespaces {
         self.rearm(namespace);
     }
 
-    /// Updates the deadline of a namespace.
+    /// Reads the next deadline of a namespace from its state machine, and updates the queue of deadlines.
     pub fn rearm(&mut self, namespace: &Arc<str>) {
         let Some(state) = self.all.get_mut(namespace) else { return };
         let deadline = state.machine.next_deadline();
@@ -144,7 +149,7 @@ impl Namespaces {
         due
     }
 
-    /// All replicas have forgotten the namespace. Does the same here unless a new stream has arrived.
+    /// Removes an empty namespace after Raft has committed its deletion, unless a new stream has arrived meanwhile.
     pub fn forget(&mut self, namespace: &Arc<str>) {
         let Some(state) = self.all.get(namespace).filter(|state| state.machine.is_forgotten()) else { return };
         if let Some(deadline) = state.deadline {
@@ -155,8 +160,8 @@ impl Namespaces {
         self.context.metrics.forget(namespace);
     }
 
-    /// Records a table that is being sent. Returns two of its hosts that share places on the hash ring, unless they did
-    /// in the table before.
+    /// Records the encoded size of a table that is being sent. Returns two of its hosts whose virtual nodes collide on
+    /// the hash ring, unless the same pair was found in the previous table.
     pub fn sent(&mut self, namespace: &Arc<str>, table: &Table, bytes: usize) -> Option<[Arc<str>; 2]> {
         let state = self.all.get_mut(namespace)?;
         state.gauges.table_bytes.set(gauge(bytes));
@@ -167,7 +172,7 @@ impl Namespaces {
         alike.filter(|hosts| before.as_ref() != Some(hosts))
     }
 
-    /// What the state endpoint lists.
+    /// The namespaces and hosts that `/placement/state` lists.
     pub fn summaries(&self) -> Vec<NamespaceSummary> {
         let known = self.all.iter().filter(|(_, state)| !state.machine.is_empty());
         let summaries = known.map(|(namespace, state)| NamespaceSummary {
@@ -224,10 +229,12 @@ impl Namespaces {
 }
 
 impl Namespace {
-    /// `all`: table bytes of all namespaces. Returns `None` if the state machine panicked.
+    /// Delivers an event, and updates `all`, the total table size of all namespaces. Returns `None` if the state
+    /// machine panicked.
     fn step(&mut self, now: Moment, event: Event, all: &mut usize) -> Option<Vec<Command>> {
         let others = *all - self.table_bytes;
-        // A change of leaders must not refuse streams that were accepted before.
+        // Streams that were accepted before a change of leaders must not be refused now, so the tables of other
+        // namespaces do not count against them.
         let is_new = !matches!(event, Event::Resumed { .. });
         self.machine.make_room_for(if is_new { others } else { 0 });
         let step = || self.machine.step(now, event);

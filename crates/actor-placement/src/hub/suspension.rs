@@ -1,15 +1,17 @@
-//! Detects that the process was suspended, by a signal, by the freezer of its control group, or with its whole machine.
-//! It then continues with outdated knowledge: that it leads, or that it has a lease.
+//! Detects that the process was suspended: by a signal, by the cgroup freezer, or with its whole machine.
+//!
+//! A resumed process has outdated state. It may believe that it is still the leader, or that it may still serve
+//! sidecars.
 
 use std::time::Duration;
 
 use crate::core::Moment;
 
-/// A longer gap between two checks means that the process was suspended. After the same time it has learned whether
-/// another replica leads.
+/// A longer gap than this between two checks means that the process was suspended. It is also the time that a resumed
+/// process is given to learn whether another replica leads.
 const GAP: Duration = Duration::from_secs(1);
 
-/// Must be checked several times a second.
+/// Detects suspensions from gaps between calls of `check`, which must therefore be called several times a second.
 #[derive(Debug, Default)]
 pub(super) struct SuspensionWatch {
     last_check: Option<Moment>,
@@ -18,7 +20,7 @@ pub(super) struct SuspensionWatch {
 }
 
 impl SuspensionWatch {
-    /// Returns how long the process was suspended.
+    /// Returns the time since the previous check if it is so long that the process must have been suspended.
     pub fn check(&mut self, now: Moment) -> Option<Duration> {
         let gap = self.last_check.replace(now).map(|last| now - last).filter(|gap| *gap > GAP);
         if gap.is_some() {

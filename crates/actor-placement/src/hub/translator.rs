@@ -1,7 +1,10 @@
-//! Adapts the leader's orders to streams of `ReportActorTypes` (docs/compatibility/placement.md#the-schedulers-protocol).
+//! Translates the leader's *orders* (LOCK, UPDATE, UNLOCK) for sidecars that use the scheduler's protocol,
+//! `ReportActorTypes` (docs/compatibility/placement.md#the-schedulers-protocol).
 //!
-//! The leader sends whole tables, and may abandon a round without UNLOCK. These sidecars merge tables, and keep each
-//! round open until its own UNLOCK. What a stream was sent is known here, so it survives a change of leaders.
+//! The leader sends whole tables, and may abandon a *round* of these orders without an UNLOCK. But these sidecars merge
+//! each UPDATE into the tables that they have, and keep each round open until its own UNLOCK. So the translator sends
+//! them only the differences, and the missing UNLOCKs. It runs on the replica that has the stream, so its record of
+//! what was sent survives a change of leaders.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -13,22 +16,24 @@ use crate::core::{Moment, OrderId, OrderKind, StreamId};
 use crate::metrics::InScheduler;
 use crate::wire::rendezvous::{self, TypeTables};
 
-/// Number of the round that greets a stream. Real rounds start at 1.
+/// Round number of the LOCK that a new stream gets first. Real rounds start at 1.
 const GREETING: u64 = 0;
-/// Open rounds are locked again this often. By default a sidecar closes its stream 30 s after a LOCK, and a hold is
-/// longer.
+/// Interval at which the LOCKs of open rounds are repeated. By default a sidecar closes its stream 30 s after a LOCK,
+/// and the leader may wait longer than that for a lost host.
 const LOCK_AGAIN: Duration = Duration::from_secs(5);
 
-/// One order on its way to many streams.
+/// One order that is being delivered to many streams, with a cache of its translations.
 pub(super) struct Delivery {
     pub order: OrderId,
-    /// As the leader encoded it.
+    /// The order as the leader encoded it.
     pub frame: Bytes,
+    /// The tables decoded from `frame`, once a stream has needed them.
     tables: Option<Arc<TypeTables>>,
-    /// The UPDATE for each table that streams had before. Nearly all have the same.
+    /// The translated UPDATE for each previous state of the tables. Nearly all streams have the same previous state.
     updates: Vec<(Arc<TypeTables>, Update)>,
 }
 
+/// A translated UPDATE, with the actor types that it changes.
 #[derive(Clone)]
 struct Update {
     frame: Bytes,
@@ -41,18 +46,19 @@ impl Delivery {
     }
 }
 
-/// What a stream was sent.
+/// What one stream has been sent so far.
 struct Sent {
     namespace: Arc<str>,
     tables: Arc<TypeTables>,
-    /// Rounds without an UNLOCK, and the types that their UPDATEs have blocked.
+    /// The rounds that got a LOCK, but no UNLOCK yet.
     open: BTreeSet<u64>,
+    /// The actor types that the UPDATEs of the open rounds have blocked in the sidecar.
     blocked: Vec<Arc<[String]>>,
-    /// When the oldest of their LOCKs was sent.
+    /// When the oldest open round was locked, or when the LOCKs were last repeated.
     locked: Moment,
 }
 
-/// The streams of a namespace share its tables.
+/// The number of streams in a namespace, and its latest tables, of which these streams share one copy.
 #[derive(Default)]
 struct Namespace {
     streams: usize,
@@ -62,7 +68,7 @@ struct Namespace {
 pub(super) struct Translator {
     streams: BTreeMap<StreamId, Sent>,
     namespaces: HashMap<Arc<str>, Namespace>,
-    /// What new streams have.
+    /// Empty tables, which are the initial state of every stream.
     empty: Arc<TypeTables>,
     metrics: InScheduler,
 }
@@ -72,8 +78,8 @@ impl Translator {
         Self { streams: BTreeMap::new(), namespaces: HashMap::new(), empty: Arc::default(), metrics }
     }
 
-    /// Adds a stream, and returns its first message: a LOCK that blocks nothing. Clients of upstream's tests wait for it
-    /// before they answer on other streams.
+    /// Adds a stream, and returns its first message: a LOCK that blocks nothing. Upstream's test clients wait for that
+    /// LOCK before they answer on other streams.
     pub fn open(&mut self, now: Moment, stream: StreamId, namespace: Arc<str>) -> Bytes {
         let known = self.namespaces.entry(namespace.clone()).or_default();
         known.streams += 1;
@@ -83,7 +89,7 @@ impl Translator {
         self.streams.entry(stream).or_insert(sent).lock(GREETING)
     }
 
-    /// Does nothing for a stream of the other protocol.
+    /// Removes a stream. Does nothing for a stream of the placement service's protocol.
     pub fn close(&mut self, stream: StreamId) {
         let Some(Sent { namespace: name, .. }) = self.streams.remove(&stream) else { return };
         let Some(namespace) = self.namespaces.get_mut(&name) else { return };
@@ -95,7 +101,8 @@ impl Translator {
         }
     }
 
-    /// The messages for a stream. One of the other protocol gets the order unchanged.
+    /// Returns the encoded messages that deliver an order to one stream. A stream of the placement service's protocol
+    /// gets the order unchanged.
     pub fn translate(&mut self, now: Moment, stream: StreamId, delivery: &mut Delivery) -> Bytes {
         let Some(sent) = self.streams.get_mut(&stream) else { return delivery.frame.clone() };
         let OrderId { kind, version } = delivery.order;
@@ -131,7 +138,8 @@ impl Translator {
         }
     }
 
-    /// LOCKs that restart the time limits of sidecars that have waited for long.
+    /// Returns repeated LOCKs for streams whose rounds have been open for [`LOCK_AGAIN`]. They restart the sidecar's
+    /// timeout.
     pub fn lock_again(&mut self, now: Moment) -> impl Iterator<Item = (StreamId, Bytes)> {
         let is_due = move |sent: &Sent| !sent.open.is_empty() && sent.locked + LOCK_AGAIN <= now;
         self.streams.iter_mut().filter(move |(_, sent)| is_due(sent)).map(move |(stream, sent)| {
@@ -142,7 +150,8 @@ impl Translator {
 }
 
 impl Sent {
-    /// A second LOCK makes a sidecar forget which types the round must release, so it names them.
+    /// Encodes a LOCK that lists the blocked actor types. Without that list, a repeated LOCK would make the sidecar
+    /// forget which types to release at the UNLOCK.
     fn lock(&self, round: u64) -> Bytes {
         let blocked: BTreeSet<&String> = self.blocked.iter().flat_map(|types| types.iter()).collect();
         rendezvous::lock(&self.namespace, round, blocked.into_iter().cloned().collect())
@@ -156,7 +165,8 @@ impl Sent {
 }
 
 impl Namespace {
-    /// The tables in the leader's frame. Equal ones exist once, however many streams joined one after another.
+    /// Decodes the tables in the leader's `frame`. If they equal the latest ones, returns that copy, so that streams
+    /// that join one after another do not each keep their own.
     fn share(&mut self, name: &str, frame: &Bytes, metrics: &InScheduler) -> Arc<TypeTables> {
         let tables = rendezvous::tables_in(frame);
         if tables != *self.latest {
@@ -173,7 +183,7 @@ impl Namespace {
     }
 }
 
-/// The tables that differ. That of a type which is gone is empty.
+/// The tables of the actor types that changed from `before` to `after`. A removed type gets an empty table.
 fn difference(before: &TypeTables, after: &TypeTables) -> TypeTables {
     let changed = after.iter().filter(|(name, table)| before.get(*name) != Some(table));
     let gone = before.keys().filter(|name| !after.contains_key(*name)).map(|name| (name.clone(), Bytes::new()));

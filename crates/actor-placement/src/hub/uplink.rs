@@ -1,4 +1,5 @@
-//! A follower's link to the leader, and how long either end waits for the other.
+//! The hub's handle to a follower's *link*, which is the gRPC stream over which it forwards its sidecars' messages to
+//! the leader. Also has the link's idle timeout and backpressure.
 
 use std::time::Duration;
 
@@ -7,16 +8,19 @@ use tokio::sync::{mpsc, oneshot};
 use super::messages::ToLeader;
 use crate::core::Moment;
 
-/// A link without messages for this long is dropped. Followers ask for their lease at each check.
+/// Idle timeout of a link, at both ends. A healthy link is never idle, because the follower asks the leader to renew
+/// its lease four times a second.
 pub(super) const SILENCE_TIMEOUT: Duration = Duration::from_millis(1500);
 
-/// With more unsent messages to the leader, those of sidecars wait. Each may have 64 KiB, and a leader may need 0.1 ms
-/// for it. The next request for a lease comes after them, and must be answered within [`SILENCE_TIMEOUT`].
+/// Backpressure threshold: while more messages than this are queued for the leader, the hub takes no messages from
+/// sidecars. Each may have 64 KiB and cost the leader 0.1 ms. The next lease request queues behind them, and must still
+/// be answered within [`SILENCE_TIMEOUT`].
 const MAX_UNSENT: usize = 512;
 
 /// An open link to the leader. Dropping it closes it.
 #[derive(Debug)]
 pub struct Uplink {
+    /// Distinguishes this link from earlier ones of the same follower.
     pub(super) number: u64,
     pub(super) to_leader: mpsc::Sender<ToLeader>,
     /// When the leader last sent something; `None` until the hub has the link.
@@ -25,13 +29,13 @@ pub struct Uplink {
 }
 
 impl Uplink {
-    /// `open` is dropped together with the link.
+    /// Creates the handle. `open` is dropped with it, which tells the task of the link to close the connection.
     pub fn new(number: u64, to_leader: mpsc::Sender<ToLeader>, open: oneshot::Sender<()>) -> Self {
         Self { number, to_leader, last_message: None, _open: open }
     }
 
-    /// Waits while too many messages are unsent. So a leader that is overloaded slows the streams of its followers
-    /// down, instead of losing the links and with them all streams.
+    /// Waits while more than [`MAX_UNSENT`] messages are queued. An overloaded leader thus slows down the sidecars of
+    /// its followers, instead of losing the links and with them all streams.
     pub(super) async fn room(&self) {
         drop(self.to_leader.reserve_many(self.to_leader.max_capacity().saturating_sub(MAX_UNSENT)).await);
     }

@@ -1,4 +1,5 @@
-//! The leader's side of links.
+//! The leader's side of *links*, the gRPC streams over which followers forward the streams of their sidecars. It reads
+//! each link in a task of its own, and passes the messages to the hub, the task that decides about all streams.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -19,11 +20,12 @@ use crate::hub::messages::{FollowerMessage, ToFollower, ToLeader};
 use crate::hub::{HubHandle, Input};
 use crate::readers::read_each;
 
-/// A follower must announce its streams within this time.
+/// Timeout for the first message of a link, in which the follower announces its sidecar streams.
 const FIRST_MESSAGE: Duration = Duration::from_secs(5);
-/// A follower may know of the leader a little earlier than the leader itself.
+/// How long a new link waits for this replica to become leader before it is refused. A follower may learn of the leader
+/// slightly before the leader itself does.
 const LEADER_WAIT_TIMEOUT: Duration = Duration::from_secs(1);
-/// Links that wait for their reader task.
+/// Capacity of the queue of accepted links that wait for their reader task to be spawned.
 const BACKLOG: usize = 16;
 
 struct Link {
@@ -43,7 +45,7 @@ impl Links {
         LinksServer::new(self).max_decoding_message_size(MAX_MESSAGE).max_encoding_message_size(MAX_MESSAGE)
     }
 
-    /// Takes the messages of a follower, and returns those for it.
+    /// Accepts a link: takes the stream of messages from a follower, and returns the queue of messages to send back.
     pub async fn accept(
         &self,
         to_leader: BoxStream<ToLeader>,
@@ -85,6 +87,7 @@ impl LinksTask {
 struct Reader {
     hub: HubHandle,
     leadership: watch::Receiver<Leadership>,
+    /// Number of the next link.
     next: Arc<AtomicU64>,
 }
 

@@ -1,4 +1,5 @@
-//! The follower's side of links.
+//! The follower's side of its *link*, the gRPC stream over which it forwards the streams of its sidecars to the leader.
+//! The crate `raft` keeps the link connected; this module makes the call and passes what arrives to placement's hub.
 
 use proto::placement::links::links_client::LinksClient;
 use raft::{Follower, Uplink as LeaderLink};

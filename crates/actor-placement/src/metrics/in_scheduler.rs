@@ -1,4 +1,5 @@
-//! The metrics that upstream's scheduler has of rounds and streams.
+//! The `dapr_scheduler_placement_*` metrics, which upstream's scheduler exports when it places actors: connected
+//! streams, table updates, and *rounds*, each of which sends a new table to the sidecars of a namespace.
 
 use std::time::Duration;
 
@@ -30,7 +31,7 @@ struct Families {
     updates: Family<OfType, Counter>,
 }
 
-/// Clones share the metrics. The default records nothing.
+/// Handle to these metrics; clones share them. The default value records nothing, and is used outside the scheduler.
 #[derive(Clone, Debug, Default)]
 pub struct InScheduler(Option<Families>);
 
@@ -58,7 +59,7 @@ impl InScheduler {
         Self(Some(all))
     }
 
-    /// The series of a namespace ends with its last stream on this replica.
+    /// Sets the number of a namespace's streams on this replica. Zero removes the series.
     pub fn count_streams(&self, namespace: &str, streams: usize) {
         match &self.0 {
             Some(all) if streams == 0 => drop(all.streams.remove(&of(namespace))),
@@ -84,7 +85,8 @@ impl InScheduler {
         all.updates.get_or_create(&OfType { namespace: escape(namespace), actor_type: escape(actor_type) }).inc();
     }
 
-    /// The series of an actor type ends with its last host.
+    /// Removes the series of an actor type, after its last host or the namespace's last stream on this replica has
+    /// gone.
     pub fn table_removed(&self, namespace: &str, actor_type: &str) {
         let Some(all) = &self.0 else { return };
         all.updates.remove(&OfType { namespace: escape(namespace), actor_type: escape(actor_type) });

@@ -4,7 +4,7 @@ pub fn gauge(count: usize) -> i64 {
     i64::try_from(count).unwrap_or(i64::MAX)
 }
 
-/// Makes a client's text the value of a label. The encoder writes values as they are.
+/// Escapes a client's text for use as a Prometheus label value, because the encoder writes values verbatim.
 pub fn escape(label: &str) -> String {
     label.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n")
 }

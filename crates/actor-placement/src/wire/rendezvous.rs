@@ -1,4 +1,5 @@
-//! The messages of `ReportActorTypes`.
+//! Decodes and encodes the messages of `ReportActorTypes`, the scheduler's protocol for sidecars, in which they find
+//! actors by rendezvous hashing. An *order* is a LOCK, UPDATE or UNLOCK that is sent to them.
 
 use std::collections::BTreeMap;
 
@@ -14,13 +15,14 @@ use super::{PREFIX, framed};
 use crate::core::{Order, Table};
 use crate::status::Ending;
 
-/// No operation has this number, so the message is ignored.
+/// An operation number that does not exist. A message that is converted with it is ignored.
 const UNKNOWN: i32 = -1;
 
 /// An encoded `PlacementTable` for each actor type. Equal tables have equal bytes.
 pub type TypeTables = BTreeMap<String, Bytes>;
 
-/// Turns the messages of one stream into those of the ring's protocol, which say the same.
+/// Converts the messages of one stream into the equivalent messages of the placement service's protocol, so that the
+/// same code handles both.
 #[derive(Debug, Default)]
 pub struct Requests {
     /// Address, app id and namespace of the first report.
@@ -57,7 +59,8 @@ impl Requests {
     }
 }
 
-/// Encodes an order of the leader. An UPDATE has all tables, and must be translated for each stream.
+/// Encodes an order of the leader. An UPDATE contains the tables of all actor types, and is not sent as it is: each
+/// replica reduces it to the changes that each of its streams needs.
 pub fn frame(order: &Order, namespace: &str) -> Bytes {
     match order {
         Order::Lock(round) => lock(namespace, *round, Vec::new()),
@@ -69,7 +72,7 @@ pub fn frame(order: &Order, namespace: &str) -> Bytes {
     }
 }
 
-/// The tables in the [`frame`] of an UPDATE. They share its memory.
+/// Decodes the tables in the [`frame`] of an UPDATE. They are slices of `frame`, not copies.
 pub fn tables_in(frame: &Bytes) -> TypeTables {
     let order = PlacementOrder::decode(frame.slice(PREFIX.min(frame.len())..));
     order.ok().and_then(|order| order.tables).unwrap_or_default().entries

@@ -1,10 +1,11 @@
 //! The leases of sidecars: repeated LOCKs make a sidecar stop its actors by itself when its replica goes silent
 //! (docs/compatibility/placement.md#a-repeated-lock-is-a-lease).
 //!
-//! In daprd 1.18 a LOCK blocks nothing, and restarts a timer at whose end the sidecar stops its actors. An UPDATE stops
-//! that timer. So the replica that carries a stream sends a *renewal* after each UPDATE and UNLOCK, and then every few
-//! seconds: a LOCK with the version that the sidecar has. The sidecar ignores an UNLOCK unless it follows an UPDATE, so
-//! the UPDATE is sent again before it.
+//! The leader sends each new table by the orders LOCK, UPDATE and UNLOCK. In daprd 1.18 a LOCK blocks nothing, and
+//! restarts a timer at whose end the sidecar stops its actors. An UPDATE stops that timer. So the replica that has the
+//! stream sends a *renewal* after each UPDATE and UNLOCK, and then every few seconds: a LOCK with the version that the
+//! sidecar has. The sidecar ignores an UNLOCK unless it directly follows an UPDATE, so the UPDATE is repeated before
+//! each UNLOCK.
 //!
 //! The leader sees none of this. It gets only the acknowledgements of its own orders.
 
@@ -20,16 +21,19 @@ use crate::core::sidecar::message::Operation;
 use crate::core::sidecar::stream::StreamId;
 use crate::core::times::Times;
 
-/// Interval of renewals. The shortest timer that is supported has 10 s.
+/// Interval between renewals. It is well below 10 s, the shortest supported setting of the sidecar's timer.
 pub const RENEWAL: Duration = Duration::from_secs(3);
-/// A sidecar that has answered nothing for this long may have missed renewals.
+/// If a sidecar closes its stream after it has acknowledged nothing for this long, it may have missed renewals, and its
+/// lease is assumed to have expired.
 const UNANSWERED: Duration = Duration::from_secs(4);
-/// A timer that is shorter than [`RENEWAL`] ends the stream before it has had so many renewals of its own.
+/// Number of periodic renewals that a stream must survive to prove that its sidecar's timer is longer than [`RENEWAL`].
+/// If the sidecar closes the stream earlier, its lease is assumed to have expired.
 const PROVEN_AFTER: u8 = 2;
-/// For so long after an expiry, a host gets no lease on this replica. It may first try the others.
+/// How long after an expiry this replica refuses the host a new lease. The sidecar may try other replicas before it
+/// returns to this one.
 const REMEMBERED: Duration = Duration::from_mins(1);
 
-/// What a stream is sent. `F` is an encoded order.
+/// A message to send on a leased stream: an order of the leader, or a renewal. `F` is the type of an encoded order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outgoing<F> {
     Order(F),
@@ -41,28 +45,34 @@ pub enum Outgoing<F> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Grant {
     Leased,
-    /// A LOCK would block this client, or it is no sidecar.
+    /// No lease, because a LOCK would block this version of daprd, or because the client is a test client.
     Unfit,
-    /// The last stream of this host expired although it was renewed. Another lease would stop its actors again.
+    /// No lease, because the host's previous lease seems to have expired although it was being renewed. Another lease
+    /// would stop its actors again.
     Withdrawn,
 }
 
 /// Namespace, app id and name of a host.
 type HostKey = [Arc<str>; 3];
 
+/// State of one leased stream.
 #[derive(Clone, Debug)]
 struct ActorLease<F> {
     host: HostKey,
-    /// The version that the sidecar has, and when its timer was last restarted. `None` before the first order.
+    /// The version of the last LOCK or renewal, and when it was sent, which restarts the sidecar's timer. `None` before
+    /// the first order.
     locked: Option<(u64, Moment)>,
-    /// The UPDATE that the next UNLOCK must follow.
+    /// The last UPDATE, kept so that it can be repeated right before the next UNLOCK.
     update: Option<F>,
-    /// LOCKs and UPDATEs so far, which the sidecar acknowledges in this order.
+    /// Number of LOCKs and UPDATEs sent so far, including renewals and repeats. The sidecar acknowledges them in order.
     sent: u64,
+    /// How many of the `sent` messages the sidecar has acknowledged.
     acknowledged: u64,
-    /// The numbers of those that are the leader's, and not acknowledged yet.
+    /// Sequence numbers, counted as in `sent`, of the leader's own orders that are not acknowledged yet.
     of_leader: VecDeque<u64>,
+    /// When the sidecar last acknowledged a LOCK or UPDATE, or else when it opened the stream.
     answered: Moment,
+    /// Number of periodic renewals so far, without those that follow an order.
     renewals: u8,
 }
 
@@ -70,9 +80,9 @@ struct ActorLease<F> {
 #[derive(Clone, Debug)]
 pub struct Renewals<F> {
     streams: BTreeMap<StreamId, ActorLease<F>>,
-    /// Until when each of these hosts gets no lease.
+    /// Hosts whose lease has recently expired, and until when each is refused a new one.
     expired: Times<HostKey>,
-    /// The open streams that got none for that reason.
+    /// Open streams that were refused a lease because their host was in `expired`.
     withdrawn: BTreeSet<StreamId>,
 }
 
@@ -87,7 +97,7 @@ fn key(namespace: &Arc<str>, state: &StreamState) -> HostKey {
 }
 
 impl<F: Clone> Renewals<F> {
-    /// Leases a new stream, if its sidecar is fit for that.
+    /// Gives a new stream a lease, if its sidecar supports one and its previous lease did not just expire.
     pub fn open(&mut self, namespace: &Arc<str>, state: &StreamState) -> Grant {
         // A client without API level is a test client of upstream.
         if state.sidecar_version != SidecarVersion::V118 || state.host.api_level == 0 {
@@ -117,7 +127,8 @@ impl<F: Clone> Renewals<F> {
         self.withdrawn.len()
     }
 
-    /// What to send for an order of the leader; `None` if the stream has no lease.
+    /// Returns the messages to send for an order of the leader: the order itself, and any renewal or repeated UPDATE.
+    /// `None` if the stream has no lease.
     pub fn order(&mut self, now: Moment, stream: StreamId, order: OrderId, frame: F) -> Option<Vec<Outgoing<F>>> {
         let leased = self.streams.get_mut(&stream)?;
         let version = leased.locked.map_or(0, |(version, _)| version);
@@ -141,7 +152,8 @@ impl<F: Clone> Renewals<F> {
         })
     }
 
-    /// The renewals that are due, with their versions. `has_room`: whether a stream has written all earlier orders.
+    /// Returns the periodic renewals to send now, with their versions, and counts them as sent. A stream is skipped
+    /// unless `has_room` says that it has written all earlier orders.
     pub fn due(&mut self, now: Moment, has_room: impl Fn(StreamId) -> bool) -> Vec<(StreamId, u64)> {
         self.expired.expire(now);
         let mut due = Vec::new();
@@ -155,7 +167,8 @@ impl<F: Clone> Renewals<F> {
         due
     }
 
-    /// Notes a message of a sidecar. Returns whether it acknowledges something that the leader has not sent.
+    /// Records a message of a sidecar. Returns whether it acknowledges a renewal or a repeated UPDATE, and so must not
+    /// be forwarded to the leader.
     pub fn answers_renewal(&mut self, now: Moment, stream: StreamId, operation: Operation) -> bool {
         let is_counted = matches!(operation, Operation::Lock | Operation::Update);
         let Some(leased) = self.streams.get_mut(&stream).filter(|_| is_counted) else { return false };
@@ -163,8 +176,8 @@ impl<F: Clone> Renewals<F> {
         leased.of_leader.pop_front_if(|number| *number == leased.acknowledged).is_none()
     }
 
-    /// The sidecar has closed its stream. It does not say why, but its timer is the likely reason if the stream was
-    /// young or had missed renewals.
+    /// Removes a stream that its sidecar has closed. The sidecar does not say why. If the stream was young or had
+    /// missed renewals, its lease is assumed to have expired, and the host gets no new one for a while.
     pub fn closed_by_sidecar(&mut self, now: Moment, stream: StreamId) {
         let Some(leased) = self.streams.remove(&stream).filter(|leased| leased.locked.is_some()) else { return };
         if leased.renewals < PROVEN_AFTER || leased.answered + UNANSWERED <= now {
@@ -179,6 +192,7 @@ impl<F: Clone> Renewals<F> {
 }
 
 impl<F> ActorLease<F> {
+    /// Counts a LOCK or UPDATE of the leader as sent, and notes that the leader expects its acknowledgement.
     fn pass_on(&mut self, frame: F) -> Outgoing<F> {
         self.sent += 1;
         self.of_leader.push_back(self.sent);

@@ -1,8 +1,8 @@
-//! The lease of a replica: how long it may keep its streams without a leader.
+//! The lease of a replica: how long it may keep its streams to sidecars without confirmation from a leader.
 //!
-//! A lease starts when the replica *asks* the leader, by the replica's own clock. New streams are accepted only with a
-//! valid lease; open ones end within [`GRACE`] after it expires. So if a leader has not answered a replica for
-//! [`STREAMS_GONE_AFTER`], the streams of that replica are gone.
+//! A lease counts from when the replica *asked* the leader for it, by the replica's own clock. New streams are accepted
+//! only while the lease is valid, and open ones are ended [`GRACE`] after it expires. So a leader that has not answered
+//! a replica for [`STREAMS_GONE_AFTER`] knows that the streams of that replica are gone.
 
 use std::time::Duration;
 
@@ -10,24 +10,26 @@ use crate::core::moment::Moment;
 
 /// Duration of a lease. Electing a new leader takes less time than this and [`GRACE`] together.
 pub const REPLICA_LEASE: Duration = Duration::from_secs(3);
-/// How long streams stay open without a lease. It is checked four times a second, so they end within 3 s.
+/// How long streams stay open after the lease has expired. The lease is checked four times a second, so they end within
+/// 3 s of the expiry.
 pub const GRACE: Duration = Duration::from_millis(2700);
 /// If the leader has not answered a replica for this long, the replica has no streams any more.
 pub const STREAMS_GONE_AFTER: Duration = Duration::from_secs(6);
 
 #[derive(Clone, Debug, Default)]
 pub struct ReplicaLease {
-    /// `None` if there was no lease yet, or if it was revoked.
+    /// When the lease expires. `None` if there was no lease yet, or if it was revoked.
     until: Option<Moment>,
 }
 
 impl ReplicaLease {
-    /// `asked`: when the leader was asked, or when this replica was last proven to be the leader.
+    /// Extends the lease to [`REPLICA_LEASE`] after `asked`, but never shortens it. On a follower, `asked` is when it
+    /// sent the request that the leader granted. On the leader, it is when its leadership was last confirmed.
     pub fn renew(&mut self, asked: Moment) {
         self.until = self.until.max(Some(asked + REPLICA_LEASE));
     }
 
-    /// The lease ends at once, and with it all streams.
+    /// Ends the lease without a grace period, so that all streams must end at once.
     pub fn revoke(&mut self) {
         self.until = None;
     }

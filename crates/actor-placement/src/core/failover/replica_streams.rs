@@ -1,9 +1,9 @@
-//! What a replica remembers of the streams that it carries.
+//! What a replica remembers of the sidecar streams that are connected to it.
 //!
-//! The leader decides about every stream; the replica that has the connection forwards messages. It remembers what a
-//! new leader needs: the host's last report, whether it was sent a LOCK without an UNLOCK, and the table of its last
-//! UNLOCK. Acknowledgements are not remembered, because the leader sends UNLOCK only after all streams acknowledged the
-//! table.
+//! The leader decides about every stream, and sends it the orders LOCK, UPDATE and UNLOCK. The replica that has the
+//! connection forwards the messages, and remembers what a new leader needs: the actor types that the host last
+//! reported, whether it was sent a LOCK without an UNLOCK, and the table version of its last UNLOCK. Acknowledgements
+//! are not remembered, because the leader sends UNLOCK only after all streams have acknowledged the table.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,10 +18,10 @@ use crate::core::sidecar::stream::StreamId;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StreamState {
     pub stream: StreamId,
-    /// With the actor types of the last report.
+    /// The host, with the actor types that it reported last.
     pub host: Host,
     pub sidecar_version: SidecarVersion,
-    /// When the replica accepted it.
+    /// When the replica accepted the stream.
     pub opened: Moment,
     /// Version of the last LOCK that was sent; 0 if none was.
     pub lock: u64,
@@ -29,7 +29,8 @@ pub struct StreamState {
     pub locked: Option<Moment>,
     /// Version of the table with which the stream was last unlocked.
     pub table: Option<u64>,
-    /// The sidecar closed the stream, and no leader is known to have received that.
+    /// Whether the sidecar has closed the stream. Such a stream is remembered until a leader is known to have learned
+    /// of its end.
     pub ended: bool,
 }
 
@@ -43,17 +44,18 @@ impl StreamState {
 #[derive(Clone, Debug, Default)]
 pub struct ReplicaStreams {
     streams: BTreeMap<StreamId, (Arc<str>, StreamState)>,
-    /// The ended ones among them, and when each end happened or was last reported.
+    /// The entries of `streams` that have ended, and when each end happened or was last announced to a leader.
     ends: BTreeMap<StreamId, Moment>,
 }
 
 impl ReplicaStreams {
-    /// The first message of a stream was accepted.
+    /// Adds a stream whose first message was accepted.
     pub fn opened(&mut self, namespace: Arc<str>, stream: StreamState) {
         self.streams.insert(stream.stream, (namespace, stream));
     }
 
-    /// A later message was accepted. Returns whether the leader needs it: 1.16 repeats its report every second.
+    /// Records a later message of a stream, and returns whether to forward it to the leader. Unchanged reports of daprd
+    /// 1.16, which repeats its report every second, are not forwarded.
     pub fn received(&mut self, stream: StreamId, message: &Message) -> bool {
         let Some((_, state)) = self.streams.get_mut(&stream).filter(|(_, s)| !s.ended) else { return false };
         let reports = match message.operation {
@@ -68,7 +70,7 @@ impl ReplicaStreams {
         !repeats
     }
 
-    /// An order was put into the queue of the stream.
+    /// Records that an order was put into the send queue of the stream.
     pub fn sent(&mut self, now: Moment, stream: StreamId, order: OrderId) {
         let Some((_, state)) = self.streams.get_mut(&stream) else { return };
         match order.kind {
@@ -84,13 +86,14 @@ impl ReplicaStreams {
         }
     }
 
-    /// The stream has ended, and the leader knows that.
+    /// Removes a stream that has ended and whose end need not be announced to a leader.
     pub fn forget(&mut self, stream: StreamId) {
         self.streams.remove(&stream);
         self.ends.remove(&stream);
     }
 
-    /// The stream has ended. This is reported to each new leader, until one has received it.
+    /// Marks a stream as ended, but keeps it, so that the end is announced to each new leader until one has received
+    /// it.
     pub fn remember_end(&mut self, now: Moment, stream: StreamId) {
         if let Some((_, state)) = self.streams.get_mut(&stream) {
             state.ended = true;
@@ -100,7 +103,8 @@ impl ReplicaStreams {
         }
     }
 
-    /// A leader has received all ends that were reported before `until`.
+    /// Removes the ended streams whose end was reported before `until`. Call it when a leader has confirmed all
+    /// messages that were sent before that time.
     pub fn forget_ends(&mut self, until: Moment) {
         let Self { streams, ends } = self;
         ends.retain(|stream, reported| {
@@ -116,7 +120,8 @@ impl ReplicaStreams {
         self.streams.get(&stream).filter(|(_, s)| !s.ended).map(|(namespace, _)| namespace)
     }
 
-    /// All streams by namespace, for a new leader. Includes the ended ones that are remembered.
+    /// Returns all streams by namespace, to announce them to a new leader. Ended streams that are still remembered are
+    /// included, and count as reported at `now`.
     pub fn announce(&mut self, now: Moment) -> BTreeMap<Arc<str>, Vec<StreamState>> {
         self.ends.values_mut().for_each(|reported| *reported = now);
         let mut all: BTreeMap<_, Vec<_>> = BTreeMap::new();

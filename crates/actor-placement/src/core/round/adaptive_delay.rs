@@ -1,7 +1,9 @@
-//! Adapts to the load how long changes of the table are collected before a round starts.
+//! Debounces changes of a namespace's table of actor hosts: decides how long they are collected before a *round* (LOCK,
+//! UPDATE, UNLOCK) sends the new table to the sidecars.
 //!
-//! In a quiet namespace the first change starts a round at once. During a burst the delay grows with every round and
-//! ends as soon as the changes pause; a host that left stays in the table for at most [`DEPARTURE_BOUND`].
+//! In a quiet namespace the first change starts a round at once. During a burst the delay grows with every round, but
+//! ends early when no change arrives for half of it. The delay is also cut short so that a host that left stays in the
+//! table for at most [`DEPARTURE_BOUND`].
 
 use std::time::Duration;
 
@@ -13,13 +15,15 @@ const DEPARTURE_BOUND: Duration = Duration::from_secs(1);
 const QUIET: Duration = Duration::from_secs(1);
 /// Delay before the first, second and every further round of a burst.
 const STEPS: [Duration; 3] = [Duration::ZERO, Duration::from_millis(250), Duration::from_secs(1)];
-/// Least part of [`DEPARTURE_BOUND`] that is reserved for the LOCK phase.
+/// Minimum part of [`DEPARTURE_BOUND`] that is reserved for the LOCK phase.
 const LEAST_MARGIN: Duration = Duration::from_millis(10);
 
 #[derive(Clone, Debug, Default)]
 pub(in crate::core) struct AdaptiveDelay {
+    /// Index of the current delay in [`STEPS`].
     step: usize,
     last_change: Option<Moment>,
+    /// Part of [`DEPARTURE_BOUND`] that is reserved for the LOCK phase, estimated from the last round.
     margin: Duration,
 }
 
@@ -35,12 +39,13 @@ impl AdaptiveDelay {
         self.step = (self.step + 1).min(STEPS.len() - 1);
     }
 
-    /// `lock_took`: duration of the LOCK phase, from which the next one is estimated.
+    /// Records how long the LOCK phase took, as an estimate for the next one.
     pub fn locked(&mut self, lock_took: Duration) {
         self.margin = (lock_took * 5 / 4 + LEAST_MARGIN).min(DEPARTURE_BOUND / 2);
     }
 
-    /// When a round may start. `oldest` and `oldest_departure`: times of the oldest pending change and departure.
+    /// When the next round may start. `oldest` is the time of the oldest pending change, and `oldest_departure` the
+    /// earliest time at which a host left or lost actor types.
     pub fn due(&self, oldest: Moment, oldest_departure: Option<Moment>) -> Moment {
         let step = STEPS[self.step];
         let paused = self.last_change.unwrap_or(oldest) + step / 2;

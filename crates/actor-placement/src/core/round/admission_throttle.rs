@@ -1,25 +1,28 @@
-//! Limits how often queued streams are looked at, and get the current table, outside a round.
+//! Rate-limits the admission of *queued* streams, which are new and wait for their first table of actor hosts.
 //!
-//! A client may open streams at any rate. In a large namespace, finding those that can be admitted and encoding the
-//! table for them take milliseconds, in which other namespaces wait. So streams that open together share a table.
+//! A client may open streams at any rate. In a large namespace, it takes milliseconds to find the streams that can be
+//! admitted and to encode the table for them, and other namespaces wait meanwhile. So admission runs in batches, and
+//! streams that open together share one encoded table.
 
 use std::time::Duration;
 
 use crate::core::moment::Moment;
 
-/// With a table of this size, queued streams are looked at once in a millisecond; with a larger one less often.
+/// Table bytes for each millisecond of pause between two admission passes. For example, a table of 80 KiB allows one
+/// pass in 10 ms, and one below 8 KiB is not throttled.
 const BYTES_PER_MS: usize = 8 << 10;
 
 #[derive(Clone, Debug, Default)]
 pub(in crate::core) struct AdmissionThrottle {
-    /// Queued streams are not looked at before.
+    /// Earliest time of the next admission pass.
     next: Option<Moment>,
-    /// Something has happened since they were looked at.
+    /// Whether a pass was requested and denied since the last one.
     is_awaited: bool,
 }
 
 impl AdmissionThrottle {
-    /// Whether queued streams may be looked at now. If not, [`AdmissionThrottle::due`] returns when.
+    /// Whether an admission pass may run now. If so, the next pause begins. If not, [`AdmissionThrottle::due`] returns
+    /// when to try again.
     pub fn may_enter(&mut self, now: Moment, table_bytes: usize) -> bool {
         if self.next.is_some_and(|next| now < next) {
             self.is_awaited = true;
@@ -30,7 +33,8 @@ impl AdmissionThrottle {
         true
     }
 
-    /// `None` if nothing has happened since the last look, which would have the same result.
+    /// When to retry a denied pass. `None` if no pass was denied since the last one, so that another would have the
+    /// same result.
     pub fn due(&self) -> Option<Moment> {
         self.next.filter(|_| self.is_awaited)
     }

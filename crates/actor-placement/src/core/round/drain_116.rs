@@ -1,8 +1,10 @@
-//! Defers the UNLOCK of hosts that gain actors from a 1.16 sidecar.
+//! Defers the UNLOCK of hosts that gain actors from a daprd 1.16 sidecar.
 //!
-//! At a LOCK, a 1.16 sidecar lets its running turns end for up to 2 s, and does not acknowledge. A host that gains its
-//! actors is unlocked after that time, so that no actor runs twice. All other hosts get their UNLOCK at once, and the
-//! next round may start meanwhile, with these hosts (docs/compatibility/placement.md#turns-that-116-still-runs).
+//! A *round* sends a new table to the sidecars by LOCK, UPDATE and UNLOCK. After a LOCK, a 1.16 sidecar lets its
+//! running actor calls (*turns*) continue for up to 2 s, and never reports that they have ended. So a host that gains
+//! its actors is unlocked only after that time, and no actor runs twice. All other hosts get their UNLOCK at once. The
+//! next round may start meanwhile, and then includes the hosts that are still locked
+//! (docs/compatibility/placement.md#turns-that-116-still-runs).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,10 +17,11 @@ use crate::core::sidecar::host::{Entry, SidecarVersion};
 use crate::core::sidecar::stream::StreamId;
 use crate::core::table::versions::Hosts;
 
-/// Turns of an actor type that 1.16 sidecars may still run.
+/// Until when 1.16 sidecars may still run calls of one actor type.
 struct Turns {
     until: Moment,
-    /// A 1.16 sidecar gives the type up, so every host of the type gains some of its actors.
+    /// Whether a 1.16 sidecar stops hosting the type in this round, so that every remaining host of the type gains some
+    /// of its actors.
     given_up: bool,
 }
 
@@ -29,8 +32,8 @@ impl Turns {
 }
 
 impl Dissemination {
-    /// Defers the UNLOCK of the hosts that gain actors from 1.16 sidecars by the table of the running round. `after`:
-    /// hosts of this table.
+    /// Defers the UNLOCK of each host that gains actors from a 1.16 sidecar. `after` has the hosts of the table that
+    /// the running round is about to send.
     pub(in crate::core) fn defer_unlocks(&mut self, after: &Hosts) {
         let before = self.tables.current().clone();
         let turns = self.running_turns(&before.hosts, after);
@@ -54,8 +57,8 @@ impl Dissemination {
         self.unlocks.remember_given_up(given_up.map(|(name, turns)| (name, turns.until)));
     }
 
-    /// Actor types whose turns may still run on a 1.16 sidecar of this round, or on one that gave the type up shortly
-    /// before.
+    /// The actor types whose calls may still run on a 1.16 sidecar of this round, or on one that stopped hosting the
+    /// type shortly before.
     fn running_turns(&mut self, before: &Hosts, after: &Hosts) -> BTreeMap<Arc<str>, Turns> {
         let remembered = self.unlocks.given_up(self.round.phase_started).iter();
         let mut turns: BTreeMap<_, _> = remembered.map(|(name, until)| (name.clone(), Turns::until(*until))).collect();
@@ -71,8 +74,8 @@ impl Dissemination {
         turns
     }
 
-    /// Ends the round for streams with a deferred UNLOCK. A 1.16 sidecar among them must get its UNLOCK before its next
-    /// LOCK.
+    /// Lets the round finish without the streams whose UNLOCK is deferred. A 1.16 sidecar among them is recorded as
+    /// being owed an UNLOCK, which it must get before its next LOCK.
     pub(in crate::core) fn leave_locked(&mut self, deferred: Vec<StreamId>) {
         for id in deferred {
             let sidecar_version = self.streams[&id].sidecar_version;
@@ -84,7 +87,8 @@ impl Dissemination {
         }
     }
 
-    /// Sends the deferred UNLOCKs whose time has come. During a round they wait for the round's own UNLOCK.
+    /// Sends the deferred UNLOCKs that are due. Does nothing during a round, because the streams then wait for that
+    /// round's UNLOCK.
     pub(in crate::core) fn send_deferred_unlocks(&mut self, now: Moment, out: &mut Vec<Command>) {
         if self.round.phase == Phase::Idle {
             let due = self.unlocks.expire(now).into_iter();
@@ -98,6 +102,7 @@ impl Dissemination {
     }
 }
 
+/// Whether the host of `entry` has the actor type `entity`.
 fn hosts(entry: &Entry, entity: &Arc<str>) -> bool {
     entry.entities.binary_search(entity).is_ok()
 }

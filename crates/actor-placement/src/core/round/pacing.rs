@@ -1,8 +1,8 @@
-//! Decides when the next round may start.
+//! Decides when the next *round* may start, which sends a new table of actor hosts to the sidecars of a namespace.
 //!
 //! By default the delay adapts to the load, see [`AdaptiveDelay`]. If `--disseminate-coalesce-window` is set,
-//! upstream's rule applies instead: the window opens at the end of every round and delays all changes except reports of
-//! streams that already take part.
+//! upstream's rule applies instead: a window of that length opens at the end of every round, and changes wait until it
+//! closes. The main exception is a change of actor types by a sidecar that already takes part in rounds.
 
 use std::time::Duration;
 
@@ -11,10 +11,10 @@ use crate::core::moment::Moment;
 
 #[derive(Clone, Debug)]
 pub(in crate::core) struct Pacing {
-    /// `--disseminate-coalesce-window`; zero adapts the delay to the load.
+    /// Value of `--disseminate-coalesce-window`. With zero, `adaptive` decides instead.
     window: Duration,
     adaptive: AdaptiveDelay,
-    /// No round starts before, unless it skips the window.
+    /// End of the open window. No round starts before this time, unless `skips_window` is set.
     window_end: Option<Moment>,
     /// The next round does not wait for the end of the window.
     skips_window: bool,
@@ -36,17 +36,17 @@ impl Pacing {
         self.window_end = until.filter(|_| !self.has_window());
     }
 
-    /// A host joined, left, or changed its actor types.
+    /// Records that a host joined, left, or changed its actor types.
     pub fn changed(&mut self, now: Moment) {
         self.adaptive.changed(now);
     }
 
-    /// Starts a round even if the table does not change.
+    /// Requests a round even if the table does not change.
     pub fn force(&mut self) {
         self.is_forced = true;
     }
 
-    /// The same, without waiting for the end of the window.
+    /// Requests a round even if the table does not change, and lets it start before the end of the window.
     pub fn force_at_once(&mut self) {
         self.is_forced = true;
         self.skips_window = true;
@@ -71,8 +71,9 @@ impl Pacing {
         self.window_end.filter(|_| !self.skips_window)
     }
 
-    /// When a round must start. `oldest` and `oldest_departure`: times of the oldest change that can be acted on now,
-    /// and of the oldest departure.
+    /// When the next round should start, regardless of the window; `None` if none is needed. `oldest` is the time of
+    /// the oldest pending change that may be applied now. `oldest_departure` is the earliest time at which a host left
+    /// or lost actor types.
     pub fn due(&self, oldest: Option<Moment>, oldest_departure: Option<Moment>) -> Option<Moment> {
         if self.is_forced {
             return Some(Moment::default());
@@ -88,7 +89,7 @@ impl Pacing {
         self.is_forced = false;
     }
 
-    /// All streams of the round have acknowledged their LOCK.
+    /// Records how long it took until all streams of the round had acknowledged their LOCK.
     pub fn locked(&mut self, took: Duration) {
         self.adaptive.locked(took);
     }

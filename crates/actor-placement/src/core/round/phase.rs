@@ -1,4 +1,5 @@
-//! Phases of a round.
+//! The phases of a *round*, which sends a new table of actor hosts to all sidecars of a namespace by the orders LOCK,
+//! UPDATE and UNLOCK.
 
 use crate::core::command::OrderKind;
 

@@ -1,5 +1,13 @@
-//! Moves a namespace through its rounds: when a round starts, when a phase is complete, and which streams are ended
-//! because they are late.
+//! Moves a namespace through its *rounds*, which send a new table to the sidecars by LOCK, UPDATE and UNLOCK. Decides
+//! when a round starts, when a phase is complete, and which streams are ended because they acknowledge too late.
+//!
+//! - A *queued* stream waits to be admitted to rounds. A *stale* one is queued, and may use an outdated table.
+//! - A *held* host has lost its stream, but stays in the table because it may still run actors.
+//! - An UNLOCK is *deferred* while a 1.16 sidecar may still run actors that the host gains. It is *owed* to a 1.16
+//!   sidecar that is still locked from an earlier round.
+//! - A *forced* round starts even if the table does not change.
+//!
+//! Version numbers such as 1.16 are those of the sidecar, daprd.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -42,28 +50,32 @@ impl Dissemination {
         }
     }
 
-    /// When a round must start for the oldest change that can be acted on now.
+    /// When the next round should start, given the oldest pending change that may be applied now. `None` if no round is
+    /// needed.
     fn due(&self) -> Option<Moment> {
         self.pacing.due(self.changes.oldest(self.may_grow()), self.changes.oldest_departure())
     }
 
-    /// Whether an absent or waiting host may act by a table that this leader does not know.
+    /// Whether no round may start yet, because a host that could not take part may use a table that this leader does
+    /// not know. Such a host is held, or is stale and waits for a deferred UNLOCK.
     fn must_await_hosts(&self) -> bool {
         self.tables.has_unknown_predecessor()
             && (!self.holds.is_empty() || self.streams.stale().iter().any(|id| self.must_wait(*id)))
     }
 
-    /// Whether the next round must wait until the proposed table is committed. A forced round does not wait, because it
-    /// unlocks locked sidecars.
+    /// Whether the next round must wait until the proposed table is committed. A forced round does not wait, because
+    /// sidecars may be locked and need its UNLOCK.
     fn must_await_commit(&self) -> bool {
         self.tables.is_proposing() && !self.pacing.is_forced()
     }
 
-    /// Whether the UNLOCK of this stream is deferred, and no LOCK of an earlier round requires it sooner.
+    /// Whether this stream cannot be admitted yet, because its UNLOCK is deferred. A 1.16 sidecar that is owed an
+    /// UNLOCK does not wait, because it must get that before it unlocks itself.
     fn must_wait(&self, id: StreamId) -> bool {
         self.unlocks.is_deferred(id) && !self.unlocks.owes(id)
     }
 
+    /// Between rounds, the time at which to start the next round or to admit queued streams.
     pub(in crate::core) fn idle_deadline(&self) -> Option<Moment> {
         if self.must_await_hosts() || self.must_await_commit() {
             return None;
@@ -78,6 +90,8 @@ impl Dissemination {
         Some(self.pacing.open_window().map_or(due, |window| window.max(due)))
     }
 
+    /// Starts a round if one is due. If none is needed, sends the current table to queued streams. Returns whether it
+    /// did either.
     fn leave_idle(&mut self, now: Moment, out: &mut Vec<Command>) -> bool {
         if self.must_await_hosts() || self.must_await_commit() {
             return false;
@@ -101,8 +115,8 @@ impl Dissemination {
         }
     }
 
-    /// Op-less clients with actor types get a table only after they acknowledged a LOCK, even if the table names them
-    /// already. Upstream's clients expect a LOCK as the answer to their second message.
+    /// Whether one of upstream's test clients with actor types is queued and could join. Such a client expects a LOCK
+    /// and acknowledges it before it gets a table, so it needs a full round even if the table already lists it.
     fn expects_a_round(&self) -> bool {
         let hosts = |id: &StreamId| !self.streams[id].host.entities.is_empty();
         let is_op_less = |id: &&StreamId| self.streams[*id].sidecar_version == SidecarVersion::OpLess;
@@ -116,13 +130,15 @@ impl Dissemination {
         }
         let host = &self.streams[&id].host;
         if self.tables.is_removing(&host.name) {
-            // The next leader may not know the host, and would not wait until it is locked.
+            // The table that Raft is committing lacks this host. So the next leader may not know it, and would not wait
+            // until it is locked.
             return false;
         }
         let known = self.tables.host(&host.name);
         self.may_grow() || self.streams.stale().contains(&id) || host.entry().is_none_or(|e| !e.gains_over(known))
     }
 
+    /// Admits all queued streams that may join now, other than those in `except`, and returns them.
     fn admit(&mut self, except: &BTreeSet<StreamId>) -> Vec<StreamId> {
         let joining = self.streams.queued().difference(except).copied().filter(|id| self.may_join(*id));
         let joining: Vec<_> = joining.collect();
@@ -132,9 +148,10 @@ impl Dissemination {
         joining
     }
 
-    /// Sends the current table to queued streams, outside a round: the table does not change.
+    /// Sends LOCK, the current table and UNLOCK to queued streams, without a round, because the table does not change.
+    /// Returns whether any stream was admitted.
     fn push_to_queued(&mut self, out: &mut Vec<Command>) -> bool {
-        // These streams are unlocked at once, so those with a deferred UNLOCK must wait.
+        // Admitted streams get their UNLOCK at once here, so streams with a deferred UNLOCK stay queued.
         let deferred = self.unlocks.deferred().collect();
         let streams = self.admit(&deferred);
         if streams.is_empty() {
@@ -183,8 +200,9 @@ impl Dissemination {
         streams.iter().filter(|id| !self.unlocks.owes(**id)).copied().collect()
     }
 
-    /// Waits for the streams of the round, except for op-less clients that acknowledged early. 1.16 sidecars are waited
-    /// for only until the LOCK is delivered, and not at all if they are locked already.
+    /// Registers the streams whose acknowledgement the new phase waits for. Test clients that acknowledged in advance
+    /// are left out. 1.16 sidecars are waited for only until the LOCK is delivered, and not at all if they are locked
+    /// already.
     fn expect_acks(&mut self) {
         let is_lock = self.round.phase == Phase::Lock;
         for (id, stream) in self.streams.all_mut().filter(|(_, s)| s.in_round) {
@@ -208,7 +226,8 @@ impl Dissemination {
         }
     }
 
-    /// All LOCKs are acknowledged: computes the table and proposes it.
+    /// Computes the next table and proposes it to Raft, after all LOCKs are acknowledged. Returns false if the round
+    /// must now wait for the commit.
     fn propose_table(&mut self, now: Moment, out: &mut Vec<Command>) -> bool {
         if self.no_table_is_safe() {
             self.abandon_round();
@@ -218,7 +237,8 @@ impl Dissemination {
         self.pacing.locked(self.round.lock_took());
         let changes = self.host_changes();
         if self.tables.is_proposing() {
-            // Raft has not committed the previous table, and the sidecars are locked.
+            // Raft has not committed the previous table, and the sidecars are locked. They get an interim table, which
+            // is not replicated.
             let changed = changes.iter().map(|(name, _)| name.clone()).collect();
             let table = self.tables.interim(self.version, changes);
             self.send_table(now, table, changed, out);
@@ -246,7 +266,8 @@ impl Dissemination {
         names.into_iter().filter_map(change).collect()
     }
 
-    /// A record of the proposed table is committed. After the last one the table is sent to the streams of the round.
+    /// Handles the commit of one record of the proposed table. After the last record, the table is sent to the streams
+    /// of the round, or discarded if the round was or must be abandoned.
     pub(in crate::core) fn committed(&mut self, now: Moment, version: u64, out: &mut Vec<Command>) {
         let Some(proposal) = self.tables.replicated(version) else { return };
         let is_awaited = self.round.phase == Phase::Commit && version == self.version;
@@ -259,7 +280,8 @@ impl Dissemination {
         }
     }
 
-    /// Sends `table` to the streams of the round. `changed`: hosts whose entry may differ.
+    /// Starts the UPDATE phase by sending `table` to the streams of the round. `changed` names the hosts whose entries
+    /// may differ from the previous table.
     fn send_table(&mut self, now: Moment, table: Arc<Table>, mut changed: Vec<Arc<str>>, out: &mut Vec<Command>) {
         self.defer_unlocks(&table.hosts);
         self.tables.replace(table);
@@ -293,7 +315,8 @@ impl Dissemination {
 
     fn unlock(&mut self, now: Moment, out: &mut Vec<Command>) -> bool {
         self.tables.settle();
-        // Any other record would be ignored, and on a slow disk it would make the next table late again.
+        // `Settled` for an interim table would be ignored, and on a slow disk it would delay the commit of the next
+        // table.
         if self.tables.is_replicated() {
             out.push(Command::Propose(LedgerRecord::Settled { version: self.version }));
         }
@@ -305,7 +328,7 @@ impl Dissemination {
         true
     }
 
-    /// Sends each of these streams the UNLOCK that it still needs, and never a second one.
+    /// Sends UNLOCK to each of these streams that is still locked, so that none gets it twice.
     pub(in crate::core) fn unlock_streams(&mut self, streams: Vec<StreamId>, out: &mut Vec<Command>) {
         let version = self.version;
         let mut owed = Vec::new();
@@ -342,7 +365,8 @@ impl Dissemination {
         }
     }
 
-    /// Ends the streams that exceeded their limit. The round continues without them.
+    /// Ends the streams that have timed out; the round continues without them. Abandons the round if Raft's commit has
+    /// timed out.
     fn expire_limits(&mut self, now: Moment, out: &mut Vec<Command>) {
         if self.round.phase == Phase::Idle {
             return;
@@ -356,7 +380,8 @@ impl Dissemination {
         for (sidecar_version, late) in self.round.overdue(now, &limits) {
             op_less |= !sidecar_version.is_sidecar();
             let limit = limits.of(phase, sidecar_version);
-            // Other sidecars never notice that they are cut off, so no time would be long enough.
+            // Only sidecars that notice a silent connection, by pings or a lease, are held. For the others, no hold
+            // would be long enough.
             let notices = |id: &StreamId| {
                 sidecar_version == SidecarVersion::V119 || self.streams.get(id).is_some_and(|s| s.host.leased)
             };
@@ -372,8 +397,8 @@ impl Dissemination {
         }
     }
 
-    /// A 1.16 sidecar unlocks itself 15 s after a LOCK. Shortly before, it gets its UNLOCK, or its stream ends if there
-    /// is no table for it yet.
+    /// Sends UNLOCK to the 1.16 sidecars of the round shortly before they would unlock themselves, 15 s after the LOCK.
+    /// Ends their streams instead if they have not been sent the table yet.
     fn release_v116(&mut self, now: Moment, out: &mut Vec<Command>) {
         let streams: Vec<_> = self.round.v116.iter().copied().collect();
         if self.round.phase == Phase::Update {
@@ -388,7 +413,7 @@ impl Dissemination {
         self.unlock_streams(streams, out);
     }
 
-    /// After a timeout upstream's test clients expect a new LOCK at once.
+    /// Drops the round and forces a new one, because upstream's test clients expect a new LOCK right after a timeout.
     fn restart(&mut self) {
         for (_, stream) in self.streams.all_mut().filter(|(_, s)| s.in_round) {
             stream.locked = None;

@@ -1,8 +1,9 @@
-//! UNLOCKs that streams get apart from those of their round.
+//! Tracks UNLOCK orders that streams get later than at the end of their round. Both kinds exist because of daprd 1.16.
 //!
-//! - *Owed*: a 1.16 sidecar got a LOCK in a round that was abandoned. It still needs exactly one UNLOCK, before its
-//!   next LOCK.
-//! - *Deferred*: a host gains actors from a 1.16 sidecar, which may still run turns of them.
+//! - *Owed*: a 1.16 sidecar got a LOCK in a round that ended without unlocking it, for example an abandoned one. It
+//!   still needs exactly one UNLOCK, before its next LOCK.
+//! - *Deferred*: a host gains actors from a 1.16 sidecar, which may still be running calls of those actors. The host
+//!   stays locked until these calls must have ended.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,18 +15,20 @@ use crate::core::times::Times;
 
 #[derive(Clone, Debug, Default)]
 pub(in crate::core) struct Unlocks {
-    /// When each of these sidecars got its LOCK.
+    /// The streams that are owed an UNLOCK, and when each got its LOCK.
     owed: Times<StreamId>,
-    /// When each of these streams may be unlocked.
+    /// The streams with a deferred UNLOCK, and when each may be unlocked.
     deferred: Times<StreamId>,
-    /// The same for hosts without a stream, by name: applies when they reconnect.
+    /// Deferrals of hosts that have no stream now, by host name. A deferral applies to the new stream if its host
+    /// reconnects in time.
     deferred_of_absent: Times<Arc<str>>,
-    /// Actor types that a 1.16 sidecar gave up, and until when it may still run turns of them.
+    /// Actor types that a 1.16 sidecar no longer hosts, and until when it may still run calls of them.
     given_up: BTreeMap<Arc<str>, Moment>,
 }
 
 impl Unlocks {
-    /// The sidecar got a LOCK at `locked`. Has no effect if it is owed an UNLOCK for an earlier one.
+    /// Records that the stream is owed an UNLOCK for the LOCK that it got at `locked`. Has no effect if it is already
+    /// owed one.
     pub fn owe(&mut self, stream: StreamId, locked: Moment) {
         self.owed.insert_new(stream, locked);
     }
@@ -34,7 +37,7 @@ impl Unlocks {
         self.owed.contains_key(&stream)
     }
 
-    /// When the first of the sidecars with an owed UNLOCK got its LOCK.
+    /// The earliest time at which a stream that is owed an UNLOCK got its LOCK.
     pub fn first_owed(&self) -> Option<Moment> {
         self.owed.first()
     }
@@ -69,19 +72,19 @@ impl Unlocks {
         self.deferred.first()
     }
 
-    /// Returns the streams whose deferral has ended.
+    /// Removes the deferrals that have ended, and returns their streams.
     pub fn expire(&mut self, now: Moment) -> Vec<StreamId> {
         self.deferred_of_absent.expire(now);
         self.deferred.expire(now)
     }
 
-    /// The stream is being unlocked.
+    /// Records that the stream is sent its UNLOCK, which is then neither owed nor deferred.
     pub fn sent(&mut self, stream: StreamId) {
         self.owed.remove(&stream);
         self.deferred.remove(&stream);
     }
 
-    /// The stream of this host has ended. A deferral applies again if the host reconnects in time.
+    /// Removes a stream that has ended. Its deferral is kept under the host name, in case the host reconnects in time.
     pub fn disconnected(&mut self, stream: StreamId, host: &Arc<str>) {
         self.owed.remove(&stream);
         if let Some(until) = self.deferred.remove(&stream) {
@@ -95,12 +98,12 @@ impl Unlocks {
         }
     }
 
-    /// Records actor types that 1.16 sidecars gave up, and until when they may still run turns of them.
+    /// Records actor types that 1.16 sidecars no longer host, and until when they may still run calls of them.
     pub fn remember_given_up(&mut self, types: impl Iterator<Item = (Arc<str>, Moment)>) {
         self.given_up.extend(types);
     }
 
-    /// The recorded actor types of which turns may still run.
+    /// The types from `remember_given_up` whose calls may still be running at `now`. Drops the others.
     pub fn given_up(&mut self, now: Moment) -> &BTreeMap<Arc<str>, Moment> {
         self.given_up.retain(|_, until| now < *until);
         &self.given_up

@@ -1,8 +1,8 @@
-//! Sidecars whose stream has ended, and that have opened no other.
+//! Remembers *absent* sidecars: their stream has ended, and they have not opened another.
 //!
-//! Most of them have stopped. One that still runs is *stranded*: it has not noticed the end, and acts by an old table.
-//! Only the operator, which knows the pods, can tell the two apart. Sidecars of the scheduler's protocol are left out,
-//! because their pings tell them of every end.
+//! Most of them have stopped. One that still runs is *stranded*: it has not noticed the end, and uses an old table of
+//! actor hosts. Only the operator, which knows the pods, can tell the two apart. Sidecars of the scheduler's protocol
+//! are left out, because they send pings and so notice every lost stream.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,11 +12,13 @@ use super::stream::Stream;
 use crate::core::moment::Moment;
 use crate::core::times::Times;
 
-/// For so long an absence is remembered. The operator asks much more often, and remembers the stranded ones itself.
+/// How long an absence is remembered. The operator asks much more often, and remembers stranded sidecars itself.
 const REMEMBERED: Duration = Duration::from_mins(15);
-/// A namespace remembers so many more absences than it has streams and held hosts.
+/// Maximum number of absences in a namespace, on top of one for each of its streams and held hosts. Held hosts have
+/// lost their stream but are still in the table.
 const MOST: usize = 200;
-/// Of so many of its actor types an absence tells whether they have moved.
+/// Maximum number of actor types stored with an absence. Only these are checked for whether the sidecar's actors have
+/// moved.
 const MAX_TYPES: usize = 16;
 
 /// The app id and the host name of a sidecar.
@@ -26,14 +28,17 @@ pub type SidecarName = (Arc<str>, Arc<str>);
 #[derive(Clone, Copy, Debug)]
 pub struct Absence<'a> {
     pub sidecar: &'a SidecarName,
-    /// Since its stream has ended.
+    /// Time since the sidecar's stream ended.
     pub time: Duration,
+    /// Whether the sidecar has left the table, and a connected host in the table has one of its actor types.
     pub actors_moved: bool,
 }
 
 #[derive(Clone, Debug, Default)]
 pub(in crate::core) struct Absences {
+    /// When each absence expires.
     forgotten_at: Times<SidecarName>,
+    /// The actor types that each absent sidecar hosted, up to [`MAX_TYPES`].
     types: BTreeMap<SidecarName, Vec<Arc<str>>>,
 }
 
@@ -49,7 +54,8 @@ impl Absences {
         self.types.remove(&sidecar);
     }
 
-    /// Forgets those that have expired, and the oldest one if there are too many. `present`: streams and held hosts.
+    /// Removes expired absences, and also the oldest one if there are too many. `present` is the number of streams and
+    /// held hosts in the namespace.
     pub fn trim(&mut self, now: Moment, present: usize) {
         let mut forgotten = self.forgotten_at.expire(now);
         if self.forgotten_at.len() > MOST + present {
@@ -60,7 +66,8 @@ impl Absences {
         }
     }
 
-    /// `has_moved` takes the name of a host, and one of its actor types.
+    /// Lists the absences that have not expired. `has_moved(host name, actor type)` tells whether that host's actors of
+    /// that type have moved to another host.
     pub fn remembered(
         &self,
         now: Moment,

@@ -1,4 +1,5 @@
-//! Checks every message of a sidecar: identity, size, and reserved actor types.
+//! Checks every message of a sidecar: that its app id and namespace match its certificate, that it is within the size
+//! limits, and that it claims no actor type that is reserved for another app.
 
 use identity::{AppId, Caller, Namespace, may_host};
 
@@ -6,12 +7,12 @@ use super::bounds::{Excess, LONGEST_NAME, MAX_TYPE_BYTES, MAX_TYPES};
 use super::message::Operation;
 use crate::core::table::records::logged_bytes;
 
-/// Why a message is refused. Most texts are fixed: docs/compatibility/placement.md#fixed-texts.
+/// Why a message is refused. Most texts must stay as upstream has them: docs/compatibility/placement.md#fixed-texts.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
     #[error("failed to get client ID from context")]
     NoClientId,
-    /// Only acknowledgements have a version.
+    /// The message has a version but no operation. Only acknowledgements have a version, and they name their operation.
     #[error("both operation and version must be set or both must be unset")]
     VersionWithoutOperation,
     #[error("host ID and namespace must be provided")]
@@ -26,14 +27,16 @@ pub enum Refusal {
     Excess(Excess),
 }
 
-/// The checked fields of a message.
+/// The fields of a sidecar's message that [`authorize`] checks.
 #[derive(Clone, Copy, Debug)]
 pub struct Claim<'a> {
     pub name: &'a str,
     pub app_id: &'a str,
     pub namespace: &'a str,
     pub operation: Operation,
+    /// Whether the message has a version.
     pub versioned: bool,
+    /// The actor types that the sidecar wants to host.
     pub entities: &'a [String],
 }
 
@@ -47,7 +50,7 @@ pub fn authorize(caller: &Caller, claim: &Claim<'_>) -> Result<(), Refusal> {
     if claim.app_id.is_empty() || claim.namespace.is_empty() {
         return Err(Refusal::Incomplete);
     }
-    // Size comes first, because the other refusals quote the message.
+    // Size is checked first, because the following refusals quote fields of the message.
     check_size(claim).map_err(Refusal::Excess)?;
     if let Caller::Named(id) = caller {
         if claim.app_id != id.app_id().as_str() {

@@ -1,4 +1,5 @@
-//! What a sidecar reported about itself, and its version.
+//! What a sidecar reports about itself as a host of actors, its entry in the table of hosts, and which version of daprd
+//! it is.
 
 use std::sync::Arc;
 
@@ -7,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::message::Operation;
 use super::protocol::Protocol;
 
-/// Upper bound of the bytes that an encoded table needs for one host of an actor type, besides the host's names.
+/// Upper bound of the bytes that an encoded table needs for one host of an actor type, besides its name and app id.
 const HOST_FRAME: usize = 40;
 /// Upper bound of the bytes that an encoded table needs for an actor type, besides its name and hosts.
 const TYPE_FRAME: usize = 16;
@@ -16,20 +17,20 @@ const TYPE_FRAME: usize = 16;
 /// (docs/compatibility/placement.md#messages-of-sidecars).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum SidecarVersion {
-    /// No daprd, but a test client of upstream: no `operation`, no API level.
+    /// Not a sidecar, but one of upstream's test clients, which set neither `operation` nor an API level.
     OpLess,
-    /// Repeats its report every second and acknowledges nothing.
+    /// daprd 1.16, which repeats its report every second and acknowledges no orders.
     V116,
-    /// Includes 1.18 without mTLS.
+    /// daprd 1.17. Without mTLS, later versions cannot be told from it and count as 1.17 too.
     V117,
-    /// Recognised by the Ed25519 key of its certificate. Includes 1.19 on the ring.
+    /// daprd 1.18, recognised by the Ed25519 key of its certificate. Includes 1.19 when it uses the hash ring protocol.
     V118,
-    /// Calls `ReportActorTypes`.
+    /// daprd 1.19 when it uses the scheduler's protocol, `ReportActorTypes`.
     V119,
 }
 
 impl SidecarVersion {
-    /// The index is the version's number in messages between replicas: append only.
+    /// All versions. Replicas identify a version to each other by its index here, so only append to this list.
     pub const ALL: [Self; 5] = [Self::OpLess, Self::V116, Self::V117, Self::V118, Self::V119];
 
     pub const fn detect(operation: Operation, api_level: u32, ed25519_leaf: bool) -> Self {
@@ -69,11 +70,12 @@ pub struct Host {
     pub name: Arc<str>,
     /// App id of the sidecar.
     pub id: Arc<str>,
-    /// Copied to the table unchanged; 0 in daprd.
+    /// Port as reported, which is copied to the table unchanged. daprd always reports 0.
     pub port: i64,
-    /// Shown by the state endpoint only.
+    /// API level that the sidecar reported. It is not sent in tables, but `/placement/state` shows it.
     pub api_level: u32,
-    /// Whether its replica [renews](crate::core::Renewals) its stream, so that it stops by itself if that replica is lost.
+    /// Whether the sidecar has a lease that its replica [renews](crate::core::Renewals), so that it stops its actors by
+    /// itself if that replica is lost.
     pub leased: bool,
     /// Actor types, sorted and without duplicates.
     pub entities: Vec<Arc<str>>,
@@ -107,13 +109,14 @@ impl Host {
 /// A host in a table, without its name.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Entry {
-    /// Callers expect this app id in the host's certificate.
+    /// App id of the host. Sidecars that call its actors expect this id in its certificate.
     pub id: Arc<str>,
-    /// Must stay the same from table to table: daprd 1.18 takes a change for a new host.
+    /// Port as reported. It must stay the same from table to table, because daprd 1.18 treats a changed port as a new
+    /// host.
     pub port: i64,
-    /// Shown by the state endpoint only.
+    /// API level that the sidecar reported. It is not sent to sidecars, but `/placement/state` shows it.
     pub api_level: u32,
-    /// See [`Host::leased`]. Earlier releases ignore it.
+    /// See [`Host::leased`]. Earlier releases of placement ignore this field.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub leased: bool,
     /// Actor types, sorted and without duplicates; never empty.
@@ -126,7 +129,8 @@ impl Entry {
         table_bytes(name, &self.id, &self.entities)
     }
 
-    /// Whether the host gets actor types that it did not have in `before`.
+    /// Whether this entry has actor types that `before` lacks. Also true if there was no entry before, or if the app id
+    /// or port differs, which makes it another host.
     pub fn gains_over(&self, before: Option<&Self>) -> bool {
         before.is_none_or(|b| {
             b.id != self.id || b.port != self.port || self.entities.iter().any(|e| b.entities.binary_search(e).is_err())

@@ -1,4 +1,5 @@
-//! What the open streams of a namespace add up to. A stream that would exceed a bound is refused.
+//! Running totals of a namespace's open streams, in all and per app: their number, and the estimated bytes that they
+//! add to the table of actor hosts. A stream that would push a total over its limit is refused.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -47,7 +48,8 @@ impl Load {
         }
     }
 
-    /// Fails if another host would exceed a bound. `held_bytes`: table bytes of held hosts.
+    /// Fails if adding `host` would exceed a limit. `held_bytes` is the table size of the hosts that are still in the
+    /// table although they have lost their stream.
     pub fn check(&self, host: &Host, held_bytes: usize, bounds: &Bounds) -> Result<(), Excess> {
         let of_app = self.of_app.get(&host.id).copied().unwrap_or_default();
         Excess::check("streams of this app ID", of_app.streams + 1, bounds.streams_of_app)?;

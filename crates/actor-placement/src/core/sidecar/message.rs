@@ -1,17 +1,18 @@
-//! Messages of sidecars.
+//! The messages that sidecars send to placement: reports of their actor types, and acknowledgements of the orders LOCK,
+//! UPDATE and UNLOCK.
 
 use std::sync::Arc;
 
-/// `operation` in a message of a sidecar.
+/// The field `operation` of a sidecar's message: whether it is a report, or which order it acknowledges.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Operation {
-    /// Not set: daprd 1.16 and most test clients.
+    /// The field is not set, as in messages of daprd 1.16 and of most of upstream's test clients.
     Unknown,
     Report,
     Lock,
     Update,
     Unlock,
-    /// An unknown number. The message is ignored.
+    /// The field has a value that this release does not know. The message is ignored.
     Other,
 }
 
@@ -19,7 +20,7 @@ pub enum Operation {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Message {
     pub operation: Operation,
-    /// Round version; only acknowledgements have one.
+    /// Version of the round whose order is acknowledged. Only acknowledgements have one.
     pub version: Option<u64>,
     /// Actor types in any order; meaningless in acknowledgements.
     pub entities: Vec<Arc<str>>,

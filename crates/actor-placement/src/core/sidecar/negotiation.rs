@@ -1,8 +1,10 @@
-//! Which of the two protocols a namespace uses.
+//! Decides which of the two protocols a namespace uses: the hash ring of the placement service, or the scheduler's
+//! rendezvous hashing.
 //!
-//! They pick different owners from the same table, so their hosts must never run actors at the same time. The ring wins,
-//! because every sidecar knows it. Streams get tables only after Raft has committed their protocol, so a new leader
-//! knows by which one a held host may act.
+//! They pick different owners from the same table, so hosts of both must never run actors at the same time. The ring
+//! wins, because every sidecar knows it. Streams get tables only after Raft has committed their protocol to
+//! the *ledger*, the namespace's replicated state. So a new leader knows which protocol a *held* host may be using,
+//! which is a host that has lost its stream but may still run actors.
 
 use super::host::SidecarVersion;
 use super::protocol::Protocol;
@@ -12,7 +14,11 @@ use crate::core::dissemination::Dissemination;
 use crate::core::moment::Moment;
 
 impl Dissemination {
-    /// Returns whether a stream of this sidecar may enter. Changes the protocol for it if need be.
+    /// Returns whether a new stream of this sidecar version may join, and switches the namespace's protocol if
+    /// necessary.
+    ///
+    /// A ring stream ends all rendezvous streams. A rendezvous stream is refused in a ring namespace, unless that
+    /// namespace is empty and either new or forgotten.
     pub(in crate::core) fn negotiate(
         &mut self,
         now: Moment,
@@ -21,7 +27,8 @@ impl Dissemination {
     ) -> bool {
         match (self.protocol, sidecar_version.protocol()) {
             (Protocol::Rendezvous, Protocol::Ring) => {
-                // A sidecar opens its next stream only after it has ended its turns.
+                // Hold the hosts until they reconnect: a sidecar opens its next stream only after its actor calls have
+                // ended.
                 let streams: Vec<StreamId> = self.streams.keys().copied().collect();
                 self.hold(now, &streams, self.settings.hold);
                 self.protocol = Protocol::Switching;
@@ -37,7 +44,8 @@ impl Dissemination {
                 true
             }
             _ => {
-                // Sidecars learn the protocol from the ledger, and streams without actor types have caused no record.
+                // The scheduler tells sidecars from the ledger which protocol to use. Streams without actor types have
+                // not created a ledger, so force a round that does.
                 if self.tables.current().hosts.is_empty() {
                     self.pacing.force();
                 }
@@ -46,7 +54,7 @@ impl Dissemination {
         }
     }
 
-    /// The switch is over when no host can act by rendezvous any more.
+    /// Completes the switch to the ring once no host is held, so that none can still be using rendezvous hashing.
     pub(in crate::core) fn finish_switch(&mut self) {
         if self.protocol == Protocol::Switching && self.holds.is_empty() {
             self.protocol = Protocol::Ring;
@@ -54,12 +62,12 @@ impl Dissemination {
         }
     }
 
-    /// Whether the ledger has the protocol. If not, a round must record it.
+    /// Whether Raft has committed the current protocol. If not, a round must record it.
     pub(in crate::core) fn is_protocol_recorded(&self) -> bool {
         self.tables.protocol() == self.protocol
     }
 
-    /// Whether streams may get tables.
+    /// Whether the protocol is committed and no switch is in progress, so that streams may get tables.
     pub(in crate::core) fn is_protocol_settled(&self) -> bool {
         self.is_protocol_recorded() && self.protocol != Protocol::Switching
     }

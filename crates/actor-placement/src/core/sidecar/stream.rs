@@ -1,35 +1,38 @@
-//! State of one open stream.
+//! The leader's state for one open stream of a sidecar. Sidecars get each table of actor hosts in a *round* of the
+//! orders LOCK, UPDATE and UNLOCK.
 
 use super::host::{Host, SidecarVersion};
 use crate::core::moment::Moment;
 
-/// Unique across replicas, also over changes of the leader.
+/// Identifies a stream across all replicas. It stays the same when the leader changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct StreamId {
-    /// Number of the replica that carries the stream.
+    /// Number of the replica that the sidecar is connected to.
     pub replica: u64,
-    /// Counter of that replica.
+    /// Sequence number of the stream on that replica.
     pub seq: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::core) enum Stage {
-    /// Waits for a round or for the current table; was not sent anything yet.
+    /// Waits for a round or for the current table. This leader has not sent it anything yet.
     Queued,
     /// Has a table, or takes part in the round that sends the first one.
     Admitted,
 }
 
-/// Whether a 1.18 sidecar may have actor types that an earlier stream left blocked. Its first UPDATE on this stream
-/// then names the types without hosts (docs/compatibility/placement.md#actor-types-that-stay-blocked).
+/// Whether a daprd 1.18 sidecar may have actor types that an earlier stream left blocked. If so, it gets an extra
+/// UPDATE before its first table, which lists the types without hosts, so that the next UNLOCK releases all of them
+/// (docs/compatibility/placement.md#actor-types-that-stay-blocked).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::core) enum BlockedTypes {
-    /// The sidecar got an UNLOCK on this stream, or has another version.
+    /// No types are left blocked: the sidecar got an UNLOCK on this stream, or it is not daprd 1.18.
     None,
+    /// Types may be blocked, and the extra UPDATE must still be sent.
     Possible,
-    /// This UPDATE was sent in the running round; the next acknowledgement is for it.
+    /// The extra UPDATE was sent in the running round. The next acknowledgement is for it, not for the table.
     ClearSent,
-    /// It is acknowledged: the next UNLOCK releases everything.
+    /// The extra UPDATE was acknowledged, so the next UNLOCK releases all types.
     Cleared,
 }
 
@@ -37,7 +40,7 @@ pub(in crate::core) enum BlockedTypes {
 pub(in crate::core) struct Stream {
     pub host: Host,
     pub sidecar_version: SidecarVersion,
-    /// When the replica accepted the stream, by the clock of this machine.
+    /// When the replica accepted the stream, converted to the clock of this process.
     pub opened: Moment,
     pub stage: Stage,
     pub in_round: bool,
@@ -50,7 +53,8 @@ pub(in crate::core) struct Stream {
     pub blocked_types: BlockedTypes,
     /// Version of a table that was sent to this stream outside a round. Acknowledgements of it are ignored.
     pub pushed_version: Option<u64>,
-    /// Messages of an op-less client that arrived before the phase that they acknowledge.
+    /// Number of acknowledgements that one of upstream's test clients sent ahead of their phases. Each counts for one
+    /// later phase.
     pub early_acks: u32,
 }
 

@@ -1,4 +1,5 @@
-//! The open streams of a namespace, with their indexes.
+//! The open sidecar streams of a namespace, indexed by id, by host name, and by whether they are still *queued*, that
+//! is, waiting to be admitted to the rounds that send tables.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
@@ -9,14 +10,15 @@ use super::host::{Host, SidecarVersion};
 use super::load::Load;
 use super::stream::{Stage, Stream, StreamId};
 
-/// Only this type changes a stream's host or stage.
+/// A stream's host and stage must be changed only through the methods of this type, which keep the indexes and totals
+/// correct.
 #[derive(Clone, Debug, Default)]
 pub(in crate::core) struct Streams {
     by_id: BTreeMap<StreamId, Stream>,
-    /// Oldest first; usually one for each host name.
+    /// The streams of each host name, oldest first. Usually there is only one.
     by_host: BTreeMap<Arc<str>, Vec<StreamId>>,
     queued: BTreeSet<StreamId>,
-    /// Queued streams whose hosts may act by a table other than the current one.
+    /// Queued streams whose hosts may still use a table other than the current one, after a failover.
     stale: BTreeSet<StreamId>,
     load: Load,
 }
@@ -61,7 +63,9 @@ impl Streams {
         self.by_id.iter_mut()
     }
 
-    /// Replaces the actor types of a host, and fails if they exceed a bound. `held_bytes`: table bytes of held hosts.
+    /// Replaces the actor types of a stream's host. Returns an error if they exceed a size limit, but replaces them
+    /// even then. `held_bytes` is the table size of the hosts that are still in the table although they have lost their
+    /// stream.
     pub fn retype(
         &mut self,
         id: StreamId,
@@ -107,13 +111,15 @@ impl Streams {
         self.by_host.get(name).map(Vec::as_slice).unwrap_or_default()
     }
 
-    /// Streams of the same sidecar. Empty for test clients, which may share names.
+    /// The streams of the sidecar with the same host name and app id as `host`. Empty for test clients, which may share
+    /// names.
     pub fn of_sidecar(&self, host: &Host, sidecar_version: SidecarVersion) -> Vec<StreamId> {
         let same = |id: &&StreamId| self[*id].sidecar_version.is_sidecar() && self[*id].host.id == host.id;
         self.of_host(&host.name).iter().filter(|_| sidecar_version.is_sidecar()).filter(same).copied().collect()
     }
 
-    /// A connected sidecar of another app with the same host name. Test clients may share names.
+    /// Finds a connected sidecar of another app that has the same host name as `stream`. Test clients are ignored,
+    /// because they may share names.
     pub fn namesake(&self, stream: &Stream) -> Option<&Stream> {
         let of_name = self.of_host(&stream.host.name).iter().map(|id| &self[id]);
         let mut sidecars =
@@ -121,7 +127,7 @@ impl Streams {
         sidecars.find(|other| other.host.id != stream.host.id)
     }
 
-    /// An index that disagrees with the streams.
+    /// Consistency check: returns the name of an index that disagrees with the streams, if there is one.
     pub fn wrong_index(&self) -> Option<&'static str> {
         let mut load = Load::default();
         self.values().for_each(|stream| load.add(&stream.host));

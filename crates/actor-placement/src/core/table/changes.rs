@@ -1,6 +1,7 @@
-//! Differences between the current table and the next one.
+//! Pending differences between the current table of actor hosts and the next one.
 //!
-//! While they wait for a round, every message needs the time of the oldest. So these times are kept in order.
+//! The age of the oldest change decides when the next table is sent, and is looked up after every message from a
+//! sidecar. So the changes are also indexed by time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
@@ -11,9 +12,11 @@ use crate::core::moment::Moment;
 /// A host whose entry in the table is out of date.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::core) struct Change {
+    /// When the entry became out of date.
     pub since: Moment,
-    /// Since when the table names actor types that the host does not run any more.
+    /// Since when the table has listed actor types that the host no longer runs. `None` if it has lost none.
     pub left: Option<Moment>,
+    /// Whether the host is new or gains actor types. A change of its lease flag counts too.
     pub grows: bool,
 }
 
@@ -21,11 +24,11 @@ pub(in crate::core) struct Change {
 #[derive(Clone, Debug, Default)]
 pub(in crate::core) struct Changes {
     of_host: BTreeMap<Arc<str>, Change>,
-    /// `since` of hosts that gain actor types.
+    /// Hosts whose change `grows`, ordered by `Change::since`.
     gains: BTreeSet<(Moment, Arc<str>)>,
-    /// `since` of hosts that lost some.
+    /// Hosts that lost actor types, ordered by `Change::since`.
     losses: BTreeSet<(Moment, Arc<str>)>,
-    /// `left` of the same hosts.
+    /// The same hosts as in `losses`, ordered by `Change::left`.
     departures: BTreeSet<(Moment, Arc<str>)>,
 }
 
@@ -59,13 +62,13 @@ impl Changes {
         }
     }
 
-    /// `since` of the oldest change; gains count only if `may_grow`.
+    /// When the oldest pending change began. A host that only gains actor types counts only if `may_grow` is true.
     pub fn oldest(&self, may_grow: bool) -> Option<Moment> {
         let gain = first(&self.gains).filter(|_| may_grow);
         gain.into_iter().chain(first(&self.losses)).min()
     }
 
-    /// The earliest `left` of all changes.
+    /// The earliest time at which a host with a pending change lost actor types.
     pub fn oldest_departure(&self) -> Option<Moment> {
         first(&self.departures)
     }

@@ -1,7 +1,8 @@
-//! Hosts that stay in the table although their replica was lost.
+//! *Held* hosts: they have lost their stream, usually with its replica, but stay in the table for a while, because they
+//! may still run actors.
 //!
-//! After the loss of a replica or leader there may be thousands of held hosts, and every message needs their totals. So
-//! the totals are kept up to date instead of computed.
+//! After the loss of a replica or leader there may be thousands of them. Their total size and the earliest end of a
+//! hold are needed for many messages, so both are maintained on each change instead of being recomputed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
@@ -15,13 +16,15 @@ use crate::core::sidecar::stream::StreamId;
 #[derive(Clone, Debug)]
 pub(in crate::core) struct Hold {
     pub entry: Entry,
+    /// When the hold ends, unless the host reconnects before.
     pub until: Moment,
     /// The lost stream and when it was opened; `None` if only an earlier leader knew the stream.
     pub lost: Option<(StreamId, Moment)>,
 }
 
 impl Hold {
-    /// Whether `stream` is the lost stream or a later one of the host.
+    /// Whether news of `stream`, which was opened at `opened`, may release this hold. That is so for the lost stream
+    /// itself, for a later stream of the host, and for any stream if the lost one is unknown.
     pub fn is_answered_by(&self, stream: StreamId, opened: Moment) -> bool {
         self.lost.is_none_or(|(lost, since)| stream == lost || opened > since)
     }
@@ -31,7 +34,9 @@ impl Hold {
 #[derive(Clone, Debug, Default)]
 pub(in crate::core) struct Holds {
     of_host: BTreeMap<Arc<str>, Hold>,
+    /// The held hosts, ordered by the end of their hold.
     ends: BTreeSet<(Moment, Arc<str>)>,
+    /// Estimated bytes that all held hosts add to an encoded table.
     table_bytes: usize,
 }
 
@@ -73,7 +78,7 @@ impl Holds {
         }
     }
 
-    /// Removes a host whose hold is over, and returns its name.
+    /// Removes one host whose hold is over, and returns its name. Call it repeatedly to remove all of them.
     pub fn expire(&mut self, now: Moment) -> Option<Arc<str>> {
         let (_, name) = self.ends.first().filter(|(until, _)| *until <= now)?.clone();
         self.remove(&name);
@@ -90,7 +95,7 @@ impl Holds {
         self.ends.first().map(|(until, _)| *until)
     }
 
-    /// Table bytes of all held hosts except `name`.
+    /// Estimated bytes that all held hosts except `name` add to an encoded table.
     pub fn table_bytes_beside(&self, name: &Arc<str>) -> usize {
         self.table_bytes - self.get(name).map_or(0, |hold| hold.entry.table_bytes(name))
     }

@@ -1,5 +1,8 @@
-//! Decides which hosts the next table names. Joins, reports, ends and holds are kept as the difference from the current
-//! table.
+//! Decides which hosts the next table lists, as streams open, report actor types and end. The result is kept as the
+//! difference from the current table.
+//!
+//! A *held* host has lost its stream, but stays in the table for a while because it may still run actors. A *queued*
+//! stream waits to be admitted to the rounds that send tables.
 
 use std::cell::LazyCell;
 use std::collections::BTreeSet;
@@ -23,8 +26,9 @@ impl Dissemination {
         }
     }
 
-    /// Returns false and ends the stream if its host name is taken, a bound is exceeded, or its protocol is not that of
-    /// the namespace. Ends older streams of the same sidecar.
+    /// Checks whether a new stream may join the namespace, and ends older streams of the same sidecar. Returns false
+    /// and ends the new stream if another app has its host name, a size limit is exceeded, or its protocol cannot be
+    /// used in this namespace.
     pub(in crate::core) fn enter(
         &mut self,
         now: Moment,
@@ -59,6 +63,7 @@ impl Dissemination {
         false
     }
 
+    /// The size limits of this namespace, given the tables of all others.
     fn bounds(&self) -> Bounds {
         self.settings.bounds.beside(self.other_tables)
     }
@@ -92,18 +97,20 @@ impl Dissemination {
         }
     }
 
-    /// The sidecar's end of the stream was seen.
+    /// Removes a stream that has ended, without holding its host.
     pub(in crate::core) fn close(&mut self, now: Moment, id: StreamId) {
         let Some(stream) = self.forget(id) else { return };
         self.note_absence(now, &stream);
         let joining = stream.stage == Stage::Queued && !stream.host.entities.is_empty();
-        // Upstream still runs the round for a queued stream that ended, and its test clients wait for it.
+        // With `--disseminate-coalesce-window`, upstream runs a round even if the stream that it was for has ended
+        // meanwhile, and its test clients wait for that round.
         if joining && self.pacing.has_window() {
             self.pacing.force();
         }
         self.recheck(now, &stream.host.name);
     }
 
+    /// Removes a stream from the namespace and from the running round. The caller must update the pending changes.
     pub(in crate::core) fn forget(&mut self, id: StreamId) -> Option<Stream> {
         let stream = self.streams.remove(id)?;
         self.unlocks.disconnected(id, &stream.host.name);
@@ -118,25 +125,27 @@ impl Dissemination {
         }
     }
 
-    /// The entry that the next table should have for this host. `with_queued`: include streams that are not admitted
-    /// yet.
+    /// The entry that the next table should have for this host, from its newest stream with actor types or else from
+    /// its hold. Queued streams count only if `with_queued` is true.
     pub(in crate::core) fn desired(&self, name: &Arc<str>, with_queued: bool) -> Option<Entry> {
         let ids = self.streams.of_host(name).iter().rev();
         let mut streams = ids.map(|id| &self.streams[id]).filter(|s| with_queued || s.stage == Stage::Admitted);
         streams.find_map(|s| s.host.entry()).or_else(|| self.holds.get(name).map(|h| h.entry.clone()))
     }
 
-    /// No host may gain actors while another one may still run them by an older table, or while UNLOCKs are deferred.
-    /// Otherwise the drains of successive rounds would add up for a 1.16 sidecar.
+    /// Whether hosts may gain actors now. They may not while a held host may still run those actors. Nor may they while
+    /// UNLOCKs are deferred until a daprd 1.16 has drained its calls, because the waits of successive rounds would then
+    /// add up for a 1.16 sidecar.
     pub(in crate::core) fn may_grow(&self) -> bool {
         self.holds.is_empty() && self.unlocks.deferred().next().is_none()
     }
 
-    /// Compares a host with its entry in the current table and records the difference.
+    /// Compares a host with its entry in the current table, and records or clears its pending change.
     pub(in crate::core) fn recheck(&mut self, now: Moment, name: &Arc<str>) {
         let desired = self.desired(name, true);
         let current = self.tables.host(name);
-        // The next leader must know how long to hold the host. That can wait like a gain.
+        // A changed lease flag needs a new table, because it tells the next leader how long to hold the host. It is not
+        // urgent, so it is treated like a gain.
         let is_new = |d: &Entry| d.gains_over(current) || current.is_some_and(|c| c.leased != d.leased);
         let grows = desired.as_ref().is_some_and(is_new);
         let departs = current.is_some_and(|c| c.gains_over(desired.as_ref()));
@@ -153,7 +162,9 @@ impl Dissemination {
         self.changes.insert(name.clone(), Change { since, left, grows });
     }
 
-    /// A stream was just forgotten.
+    /// Records the sidecar of a stream that was just removed as absent, unless its host has another stream. Only
+    /// sidecars of the hash ring protocol are recorded. The operator uses absences to find sidecars that do not
+    /// reconnect.
     pub(in crate::core) fn note_absence(&mut self, now: Moment, stream: &Stream) {
         let (host, version) = (&stream.host, stream.sidecar_version);
         if version.is_sidecar() && version.protocol() == Protocol::Ring && self.streams.of_host(&host.name).is_empty() {

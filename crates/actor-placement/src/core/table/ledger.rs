@@ -1,8 +1,9 @@
-//! Replicated state of a namespace: the last table, and whether every host installed it.
+//! The *ledger*, which is the replicated state of a namespace: the last table of actor hosts, and whether every host
+//! has installed it.
 //!
-//! Raft's state machine applies committed [`LedgerRecord`]s to it. A new leader starts its
-//! [`crate::core::Dissemination`] from it.
-//! Versions never decrease until the namespace is forgotten, even if an old leader's records are committed late.
+//! Raft's state machine applies committed [`LedgerRecord`]s to it, and a new leader starts its
+//! [`crate::core::Dissemination`] from it. Versions never decrease, even if an old leader's records are committed late.
+//! They start again only when an empty namespace is *forgotten*, which deletes its ledger.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,7 +19,7 @@ use crate::core::sidecar::protocol::Protocol;
 pub enum Settled {
     #[default]
     Yes,
-    /// Some hosts may still act by an older table.
+    /// Some hosts may still use an older table.
     No,
 }
 
@@ -34,7 +35,8 @@ pub struct Ledger {
 }
 
 impl Ledger {
-    /// Applies `record` to its namespace, and removes the namespace if it is then forgotten.
+    /// Applies `record` to the ledger of `namespace` in `all`, and removes that ledger if it is blank afterwards, as
+    /// after a `Forgotten` record.
     pub fn apply_among(all: &mut BTreeMap<Arc<str>, Self>, namespace: &Arc<str>, record: &LedgerRecord) {
         let ledger = all.entry(namespace.clone()).or_default();
         ledger.apply(record);
@@ -43,8 +45,8 @@ impl Ledger {
         }
     }
 
-    /// Ignores records of an older version, which a deposed leader proposed. A table may take several records of one
-    /// version; it is sent to sidecars only after the last one.
+    /// Applies a committed record. Records of an older version, which a deposed leader proposed, are ignored. A table
+    /// may be split into several records of one version; sidecars get it only after the last one.
     pub fn apply(&mut self, record: &LedgerRecord) {
         match record {
             LedgerRecord::Table { version, changes, protocol } if self.accepts(*version) => {
@@ -66,7 +68,7 @@ impl Ledger {
         }
     }
 
-    /// The record that removes all hosts.
+    /// Returns a record that removes all hosts from this ledger.
     pub fn clearing(&self) -> LedgerRecord {
         let changes = self.hosts.keys().map(|name| (name.clone(), None)).collect();
         LedgerRecord::Table { version: self.version + 1, changes, protocol: self.protocol }

@@ -1,5 +1,5 @@
-//! Splits tables into records of the replicated log. Their size is limited, so that one namespace does not delay the
-//! others.
+//! Splits the changes of a table of actor hosts into records for the Raft log. The size of a record is limited, so that
+//! one namespace does not delay the others.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use crate::core::sidecar::host::Entry;
 /// New entry of a host; `None` removes the host from the table.
 pub(in crate::core) type HostChange = (Arc<str>, Option<Entry>);
 
-/// Approximate size of a changed host in a record, besides its names.
+/// Approximate bytes that a changed host needs in a record, in addition to its name, app id and actor types.
 const HOST_FRAME: usize = 40;
 
 /// Bytes of a name in the replicated log, which is JSON: a control character takes 6, a quote or backslash 2.

@@ -1,9 +1,11 @@
-//! The current table, by which sidecars act, and the proposed one that Raft replicates to replace it.
+//! The current table of actor hosts, which sidecars use, and the proposed one that Raft is replicating to replace it.
 //!
-//! Sidecars get a table after all of its records are committed. If no sidecar gets a committed table, it is
-//! discarded, and the next record corrects the replicated state. Until every host has installed the current table it is
-//! *unsettled*: some may still act by an older one. What the possible older tables have in common is known only if they
-//! were sent by this leader.
+//! Sidecars get a table after all of its records are committed. If its round was abandoned meanwhile, the table
+//! is *discarded*, and the records of the next table correct the replicated state, the *ledger*. While Raft is slow,
+//! sidecars may get an *interim* table, which is not replicated.
+//!
+//! Until every host has installed the current table it is *unsettled*: some hosts may still use an older one. This
+//! leader knows what those older tables have in common only if it sent them itself.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,14 +21,15 @@ use crate::core::sidecar::protocol::Protocol;
 /// Hosts of a table by name.
 pub(in crate::core) type Hosts = BTreeMap<Arc<str>, Arc<Entry>>;
 
+/// A table whose records were proposed to Raft.
 #[derive(Clone, Debug)]
 pub(in crate::core) struct Proposal {
     pub table: Arc<Table>,
-    /// Hosts that the table's records name.
+    /// The hosts that the table's records add, change or remove.
     pub names: Vec<Arc<str>>,
     protocol: Protocol,
     since: Moment,
-    /// Records that are not committed yet.
+    /// Number of records that are not committed yet.
     missing: usize,
 }
 
@@ -34,17 +37,17 @@ pub(in crate::core) struct Proposal {
 pub(in crate::core) struct Tables {
     table: Arc<Table>,
     settled: Settled,
-    /// The intersection of the earlier tables by which hosts may still act.
-    /// `None` if the table is settled, or was sent by another leader.
+    /// The intersection of the earlier tables that hosts may still use. `None` if the current table is settled, or if
+    /// the earlier tables are unknown, for example because another leader sent them.
     before: Option<Hosts>,
     proposal: Option<Proposal>,
-    /// Hosts whose replicated entry may be that of a discarded table.
+    /// Hosts whose entry in the ledger may differ from the current table, because of a discarded or an interim table.
     discarded: BTreeSet<Arc<str>>,
     /// Version of the replicated table.
     replicated: u64,
     /// Protocol of the replicated table.
     protocol: Protocol,
-    /// Whether a new leader may conclude that every host acts by the replicated table.
+    /// Whether the replicated table was settled, so that a new leader may assume that every host uses it.
     is_relied_on: bool,
 }
 
@@ -83,29 +86,30 @@ impl Tables {
         self.settled == Settled::Yes
     }
 
-    /// Every connected host of the round installed the current table.
+    /// Records that every connected host of the round has installed the current table.
     pub fn settle(&mut self) {
         self.settled = Settled::Yes;
         self.before = None;
         self.is_relied_on |= self.is_replicated();
     }
 
-    /// Whether the current table is the replicated one, and no interim table.
+    /// Whether the current table is the one that Raft committed last. An interim table is not.
     pub fn is_replicated(&self) -> bool {
         self.replicated == self.version()
     }
 
-    /// Whether hosts may act by an older table that this leader does not know.
+    /// Whether hosts may still use an older table that this leader does not know.
     pub fn has_unknown_predecessor(&self) -> bool {
         !self.is_settled() && self.before.is_none()
     }
 
-    /// From now on, what the possible older tables have in common with the current one counts as unknown.
+    /// Treats the older tables that hosts may still use as unknown from now on.
     pub fn forget_predecessor(&mut self) {
         self.before = None;
     }
 
-    /// Reduces `wanted` to what the host has both in the current table and in the one before.
+    /// Reduces the entry `wanted` to the actor types that the host has in the current table, and also in the earlier
+    /// tables that hosts may still use, if those are known. `None` if no type remains.
     pub fn narrowed(&self, name: &Arc<str>, wanted: Option<Entry>) -> Option<Entry> {
         let entry = wanted.and_then(|e| e.without_gains(self.host(name)))?;
         match &self.before {
@@ -114,7 +118,8 @@ impl Tables {
         }
     }
 
-    /// Hosts that have more actor types than in the table before.
+    /// The hosts that have actor types in the current table that they lack in the earlier tables that may still be in
+    /// use.
     pub fn grown(&self) -> Vec<Arc<str>> {
         let Some(before) = &self.before else { return Vec::new() };
         let gains = |(name, entry): &(&Arc<str>, &Arc<Entry>)| entry.gains_over(before.get(*name).map(AsRef::as_ref));
@@ -126,13 +131,13 @@ impl Tables {
         self.proposal.is_some()
     }
 
-    /// Whether the table that is being replicated lacks this host, which the current one has.
+    /// Whether this host is in the current table, but not in the one that is being replicated.
     pub fn is_removing(&self, name: &Arc<str>) -> bool {
         self.table.hosts.contains_key(name)
             && self.proposal.as_ref().is_some_and(|proposal| !proposal.table.hosts.contains_key(name))
     }
 
-    /// Since when a table is being replicated.
+    /// When the table that is being replicated was proposed.
     pub fn proposing_since(&self) -> Option<Moment> {
         self.proposal.as_ref().map(|proposal| proposal.since)
     }
@@ -164,7 +169,7 @@ impl Tables {
         records.into_iter().map(|changes| LedgerRecord::Table { version, changes, protocol }).collect()
     }
 
-    /// One record of the proposed table is committed. Returns the table after the last one.
+    /// Counts one record of the proposed table as committed. Returns the proposal once all of its records are.
     pub fn replicated(&mut self, version: u64) -> Option<Proposal> {
         let proposal = self.proposal.as_mut().filter(|proposal| proposal.table.version == version)?;
         proposal.missing = proposal.missing.saturating_sub(1);
@@ -172,17 +177,18 @@ impl Tables {
         self.proposal.take_if(|proposal| proposal.missing == 0)
     }
 
-    /// No sidecar gets the committed table.
+    /// Drops a committed table that no sidecar will get. The next proposal rewrites its hosts in the ledger.
     pub fn discard(&mut self, proposal: Proposal) {
         self.discarded.extend(proposal.names);
     }
 
-    /// Whether the replicated state may be that of a discarded table. The next leader would start from it.
+    /// Whether the ledger may differ from the table that sidecars use. That must be corrected, because the next leader
+    /// would start from the ledger.
     pub fn is_ledger_wrong(&self) -> bool {
         !self.discarded.is_empty()
     }
 
-    /// `table` is about to be sent to sidecars.
+    /// Makes `table` the current, unsettled table, right before it is sent to sidecars.
     pub fn replace(&mut self, table: Arc<Table>) {
         self.before = match self.settled {
             Settled::Yes => Some(self.table.hosts.clone()),
@@ -192,10 +198,10 @@ impl Tables {
         self.settled = Settled::No;
     }
 
-    /// A table that may be sent while another one is being replicated: the next leader does not know it.
+    /// Builds a table that can be sent while Raft is still replicating another one. The next leader will not know it.
     ///
-    /// If that leader may conclude that every host acts by the replicated table, this one has the same hosts. Otherwise
-    /// it has `changes`, except for gains.
+    /// If that leader may assume that every host uses the replicated table, the interim table keeps the current hosts
+    /// unchanged. Otherwise it applies the removals in `changes`, but adds no hosts or actor types.
     pub fn interim(&mut self, version: u64, changes: Vec<HostChange>) -> Arc<Table> {
         let changes = if self.is_relied_on { Vec::new() } else { changes };
         let mut hosts = self.table.hosts.clone();
@@ -210,6 +216,7 @@ impl Tables {
     }
 }
 
+/// The intersection of two tables: each host that is in both, with the actor types that it has in both.
 fn common(a: &Hosts, b: &Hosts) -> Hosts {
     let both = |(name, entry): (&Arc<str>, &Arc<Entry>)| {
         let common = entry.without_gains(b.get(name).map(AsRef::as_ref))?;
