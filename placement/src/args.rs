@@ -17,7 +17,7 @@ use runtime::args::{CapacityArgs, LogArgs};
 
 use crate::raft::ReplicaOptions;
 
-/// Allowed range of the keepalive flags.
+/// Minimum and maximum of `--keepalive-time` and `--keepalive-timeout`.
 const KEEPALIVE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(10));
 
 /// Tells Dapr sidecars which hosts run which actor types.
@@ -108,7 +108,7 @@ impl Environment {
 
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
-    /// The text is upstream's.
+    /// A keepalive flag is out of range. The message is the same as upstream's.
     #[error("invalid value for {flag}: value should be between 1s and 10s, got {value}")]
     Keepalive { flag: &'static str, value: GoDuration },
     #[error("invalid value for {flag}: {value} is negative")]
@@ -181,7 +181,8 @@ impl Args {
         }
         let limits = Limits::with_disseminate(positive("disseminate-timeout", self.disseminate_timeout)?);
         let coalesce_window = positive("disseminate-coalesce-window", self.disseminate_coalesce_window)?;
-        // A replica without a connection to the leader keeps its streams for this long.
+        // A replica that is cut off from the leader may keep its streams for `STREAMS_GONE_AFTER`, and the configured
+        // time counts only from then.
         let hold = positive("disseminate-hold", self.disseminate_hold)? + STREAMS_GONE_AFTER;
         Ok(HubOptions {
             settings: Settings { limits, coalesce_window, hold, leases: self.actor_lease, ..Settings::default() },
@@ -213,7 +214,7 @@ fn keepalive(flag: &'static str, value: GoDuration) -> Result<Duration, ConfigEr
     within.ok_or(ConfigError::Keepalive { flag, value })
 }
 
-/// Drops entries without exactly one `=`, as upstream does.
+/// Parses the values of `--initial-cluster`. Entries without exactly one `=` are dropped, as upstream does.
 fn members(flags: &[String]) -> Members {
     let entries = flags.iter().flat_map(|flag| flag.split(','));
     entries

@@ -1,7 +1,9 @@
-//! Notices whether the hooks of an upgrade have diverted the headless Service to the address of the stable one.
+//! Detects a *diversion*: during an upgrade, the Helm hooks can make the name of placement's headless Service resolve
+//! to the address of its ClusterIP Service, the *stable* one.
 //!
-//! Sidecars of older pods then dial the same address as all others, and keep that connection after the upgrade. The
-//! hooks divert the Service before they replace the pods, so a replica only has to look when it starts.
+//! Sidecars of older pods, which use the headless name, then dial the same address as all others and cannot be told
+//! from them. They keep that connection after the upgrade. The hooks divert the Service before they replace placement's
+//! pods, so a replica only has to check when it starts.
 
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -10,12 +12,15 @@ use std::time::Duration;
 use tokio::net::lookup_host;
 use tokio::time::{Instant, sleep};
 
-/// For how long clusters cache a name. A pod has left its Service before its successor tells its address.
+/// How long cluster DNS caches an answer. A pod leaves its Service before its replacement announces its address, so
+/// this long after that announcement no cache has the old pod.
 pub const DNS_CACHE: Duration = Duration::from_secs(30);
 pub const HEADLESS_SERVICE: &str = "dapr-placement-server";
 const STABLE_SERVICE: &str = "dapr-placement-server-api";
+/// Interval between DNS lookups.
 const ASK_EVERY: Duration = Duration::from_secs(5);
-/// For how long a name without an address is asked for again. DNS may fail, but upstream's chart has no stable Service.
+/// How long lookups are retried while one of the two names has no address. DNS may be failing, but the name may also
+/// never resolve, because upstream's chart has no stable Service.
 const RETRY_PERIOD: Duration = Duration::from_mins(1);
 
 #[derive(Default)]
@@ -25,17 +30,19 @@ pub struct Diversion {
 }
 
 impl Diversion {
-    /// Whether DNS has answered the name of the headless Service with the stable address since the start.
+    /// Whether the name of the headless Service has resolved to the stable address at any time since this process
+    /// started.
     pub fn was_seen(&self) -> bool {
         self.was_seen.load(Ordering::Relaxed)
     }
 
-    /// Whether DNS may still do that. This also holds until its first answer.
+    /// Whether a diversion may still be in effect. Also true until DNS has answered for the first time.
     pub fn may_last(&self) -> bool {
         !self.is_over.load(Ordering::Relaxed)
     }
 
-    /// Returns when there is no diversion, or no cache has it any more.
+    /// Polls both names with `resolve`. Returns when it finds no diversion, or when one has ended and has expired from
+    /// DNS caches.
     pub async fn follow<Answer: Future<Output = Vec<IpAddr>>>(&self, resolve: impl Fn(&'static str) -> Answer) {
         let mut until = Instant::now() + RETRY_PERIOD;
         while Instant::now() < until {

@@ -1,4 +1,5 @@
-//! The placement service: the crate `actor_placement` on a Raft log and ports of its own. Start reading there.
+//! The placement service, which tells sidecars which hosts run which actor types. It runs the crate `actor_placement`
+//! on a Raft log and ports of its own. Start reading in that crate, which has the *hub* and the *readers* of streams.
 //!
 //! | task | owns | receives from | sends to | ends when |
 //! |---|---|---|---|---|
@@ -6,7 +7,7 @@
 //! | `placement.raft-*` | the member of Raft, see [`Tasks`](::raft::Tasks) | peers | peers | stop, Raft fails, the cluster is lost |
 //! | `placement.leadership` | the current leader | Raft, upstream's placement | hub, service | stop |
 //! | `placement.raft-server` | Raft port | peers | Raft | stop |
-//! | `placement.stale-dns` | when a member last moved | Raft | the shutdown | stop |
+//! | `placement.stale-dns` | when a member's address last changed | Raft | the shutdown | stop |
 //! | `placement.grpc` | gRPC port | sidecars | readers | stop, then at most 5 s |
 //! | `placement.health`, `placement.metrics` | their ports | probes, scrapes | hub | stop |
 
@@ -44,7 +45,8 @@ use crate::log_metrics::{Log, LogFile};
 use crate::raft::Replica;
 use crate::stale_dns::{Observed, StaleDns};
 
-/// Time to hand leadership over, end the streams and stop Raft. With [`DNS_CACHE`] it is below the 60 s of the chart.
+/// Timeout for transferring leadership, ending the streams and stopping Raft. In Kubernetes [`DNS_CACHE`] is added, and
+/// the sum is below the chart's termination grace period of 60 s.
 const SHUTDOWN: Duration = Duration::from_secs(20);
 
 pub struct Placement {
@@ -59,7 +61,7 @@ pub struct Placement {
 
 /// Runs until SIGTERM or SIGINT.
 pub async fn run(config: Config) -> Result<(), BoxError> {
-    // Upstream's text.
+    // The same log line as in upstream.
     tracing::info!("Starting Dapr Placement Service -- version {} -- commit {}", runtime::VERSION, runtime::commit());
     let host = config.host;
     let Placement { tasks, replica, actors, stale_dns, .. } = start(config).await?;
@@ -74,7 +76,8 @@ pub async fn run(config: Config) -> Result<(), BoxError> {
     Ok(outcome?)
 }
 
-/// Hands leadership over before any stream ends, and tells the other members that this one stops.
+/// First step of the shutdown: transfers leadership before any stream ends, and tells the other Raft members that this
+/// one stops. In Kubernetes it first waits for kube-proxy and DNS caches to catch up.
 async fn transfer_leadership(
     actors: actor_placement::Placement,
     replica: Replica,
@@ -118,7 +121,7 @@ pub async fn start(config: Config) -> Result<Placement, BoxError> {
     let grpc_up = health.target("placement-grpc-server");
     let listener = admin::listen(&config.listen.listen_address, config.port).await?;
     let address = listener.local_addr()?;
-    // Upstream's text, for which test setups wait.
+    // The same log line as in upstream, because test setups wait for it.
     tracing::info!("Placement service started on port {}", address.port());
     raft_tasks.spawn(&mut tasks, "placement");
     tasks.spawn("placement.leadership", |stop| leadership.run(stop));

@@ -46,7 +46,8 @@ impl Log {
     }
 }
 
-/// The age of the last snapshot, read at each scrape. There is no series before the first snapshot since the start.
+/// Exports the age of the last snapshot, computed at each scrape. The series is missing until this process has made or
+/// installed a snapshot.
 impl Collector for Log {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> std::fmt::Result {
         let Some(at) = *self.last_snapshot.lock() else { return Ok(()) };
@@ -56,10 +57,10 @@ impl Collector for Log {
     }
 }
 
-/// Size of the log file after the last write. There is no series while the log is in memory.
+/// Exports the size of the log file as of the last write. The series is missing if the log is kept in memory.
 ///
-/// It is not read at a scrape: on a network volume that hangs, each scrape would block a thread for good, and without
-/// threads the replica could not end its streams.
+/// The size is measured after writes, not at scrapes. On a network volume that hangs, each scrape would block a thread
+/// forever, and without threads the replica could not end the streams of its sidecars.
 #[derive(Clone, Debug)]
 pub struct LogFile {
     path: Option<PathBuf>,
@@ -71,7 +72,7 @@ impl LogFile {
         Self { path, bytes: Arc::default() }
     }
 
-    /// The disk has just finished a write.
+    /// Measures the file on a blocking thread. Call it when a write to the log has finished.
     pub fn written(&self) {
         if self.path.is_some() {
             let file = self.clone();
@@ -79,7 +80,7 @@ impl LogFile {
         }
     }
 
-    /// May wait for the disk.
+    /// Reads the size of the file now. May block on the disk.
     pub fn measure(&self) {
         if let Some(Ok(metadata)) = self.path.as_deref().map(Path::metadata) {
             self.bytes.store(i64::try_from(metadata.len()).unwrap_or(i64::MAX), Ordering::Relaxed);

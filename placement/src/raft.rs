@@ -1,10 +1,11 @@
-//! Placement's member of its Raft cluster. The crate `raft` has the log itself.
+//! Placement's member of its Raft cluster. The crate `raft` implements the log itself. *Upstream's placement* is Dapr's
+//! Go implementation, whose replicas run beside this one during an upgrade or a rollback.
 //!
 //! | part | does |
 //! |---|---|
-//! | [`Replica`] | starts a member, serves its port, and hands leadership over |
-//! | [`LeadershipTask`] | tells the hub whether this replica leads |
-//! | `upstream` | whether upstream's placement takes over |
+//! | [`Replica`] | starts a member, serves its port, and transfers leadership |
+//! | [`LeadershipTask`] | tells actor placement whether this replica leads |
+//! | `upstream` | detects that upstream's placement is taking over |
 
 mod upstream;
 
@@ -30,13 +31,15 @@ use tonic::service::Routes;
 
 use self::upstream::Upstream;
 
-/// File name in `--raft-logstore-path`.
+/// Name of the log file in the folder `--raft-logstore-path`.
 const FILE: &str = "raft.redb";
-/// File name in earlier versions of this service, whose format is not read any more.
+/// Name of the log file in earlier versions of this service, whose format cannot be read any more.
 const FORMER_FILE: &str = "placement.redb";
-/// How long a new member waits for the leader to call it. Leaders contact each member several times a second.
+/// How long a member without a log waits for an existing leader to contact it before it may bootstrap a cluster.
+/// Leaders contact each member several times a second.
 const BOOTSTRAP_DELAY: Duration = Duration::from_secs(1);
-/// Time limit for removing all hosts from the tables. Sidecars get no orders meanwhile.
+/// Timeout for removing all hosts from the replicated tables before upstream's placement takes over. Sidecars get no
+/// new tables meanwhile.
 const CLEAR_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Debug)]
@@ -51,14 +54,14 @@ pub struct ReplicaOptions {
     pub log_path: Option<PathBuf>,
     /// Whether `--force-new-cluster` names this replica.
     pub force_new_cluster: bool,
-    /// Entries after which a snapshot is made; `None` means the default of the crate `raft`.
+    /// Number of log entries after which a snapshot is made; `None` means the default of the crate `raft`.
     pub snapshot_after: Option<u64>,
     /// SPIFFE ID that all members must have.
     pub identity: SpiffeId,
 }
 
 impl ReplicaOptions {
-    /// File with log, vote and snapshot; `None` if they are in memory.
+    /// The file that stores the log, the vote and the snapshot; `None` if they are kept in memory.
     pub fn log_file(&self) -> Option<PathBuf> {
         self.log_path.as_deref().map(|folder| folder.join(FILE))
     }
@@ -82,8 +85,9 @@ pub struct Replica {
 }
 
 impl Replica {
-    /// Opens the log. The replica takes part in Raft once its tasks run. `done` is called with the duration of each
-    /// append and each snapshot.
+    /// Opens the log and creates the member, which takes part in Raft once its tasks run. A damaged log is renamed and
+    /// replaced by an empty one, except with `--force-new-cluster`. `done` is called with the duration of each append
+    /// and each snapshot.
     pub async fn start(
         options: ReplicaOptions,
         security: Security,
@@ -92,7 +96,7 @@ impl Replica {
         let file = options.log_file();
         options.log_path.as_deref().into_iter().for_each(set_aside);
         if let Some(file) = &file {
-            // The last line if the disk hangs.
+            // If the disk hangs, this is the last line in the log.
             tracing::info!(file = %file.display(), "opening the Raft log");
         }
         let (transport, done) = (Arc::new(Channels::new(security, options.identity.clone())), Arc::new(done));
@@ -114,10 +118,11 @@ impl Replica {
             ReplicaError::NotAMember { .. } => {}
         }
         if options.force_new_cluster {
-            // Without this log, the new cluster would not know which one it replaces.
+            // Keep the damaged log: without it, the new cluster would not know which cluster it replaces.
             return Err(error);
         }
-        // To the others that is a lost volume, and sidecars report again what only this log had.
+        // Starting without the damaged log is safe: to the other members it looks like a lost volume, and sidecars
+        // report again whatever only this log contained.
         let is_set_aside = |file: &Path| std::fs::rename(file, file.with_added_extension("damaged")).is_ok();
         let Some(damage) = faults.damage().filter(|_| file.as_deref().is_some_and(is_set_aside)) else {
             return Err(error);
@@ -135,7 +140,7 @@ impl Replica {
             let members: Vec<_> = options.members.iter().map(|(id, address)| format!("{id}={address}")).collect();
             return Err(ReplicaError::NotAMember { id: options.id, members: members.join(",") });
         };
-        // No other replica can reach a loopback address, so none can call this one.
+        // No other replica can reach a loopback address, so there is no leader to wait for.
         let bootstrap_delay = if is_loopback(&address) { Duration::ZERO } else { BOOTSTRAP_DELAY };
         let options = Options {
             me: raft::Member { name: options.id, address },
@@ -160,14 +165,14 @@ impl Replica {
         &self.consensus
     }
 
-    /// Serves the Raft port, to which upstream's placement sends its messages too.
+    /// Serves the Raft port, and watches its connections for the messages that upstream's placement sends there too.
     pub async fn serve(&self, routes: Routes, incoming: Incoming, stop: CancellationToken) -> Result<(), BoxError> {
         let incoming = incoming.map(|accepted| accepted.map(|connection| self.upstream.watch(connection)));
         raft::serve(routes, incoming, stop).await
     }
 
-    /// Hands leadership to the most up-to-date member, or to upstream's placement. Returns when another member leads,
-    /// or after a time limit.
+    /// Transfers leadership to the most up-to-date member, and returns when another member leads or after a timeout. If
+    /// this is the last voter and upstream's placement is running, it first clears the tables.
     pub async fn transfer_leadership(&self) {
         if self.node.status().voters == 1 && self.upstream.is_running() {
             self.clear_tables().await;
@@ -175,8 +180,9 @@ impl Replica {
         self.node.transfer_leadership().await;
     }
 
-    /// Upstream's placement gives out newer tables from now on. At the next start, the hosts of the old ones would be
-    /// held, and new hosts would wait for them.
+    /// Removes all hosts from the replicated tables, which become outdated once upstream's placement takes over.
+    /// Otherwise the next start of this service would keep the old hosts until they expire, and new hosts would get no
+    /// actors until then.
     async fn clear_tables(&self) {
         let clear = |(namespace, ledger): (_, Ledger)| {
             self.consensus.propose(NamespaceRecord { namespace, record: ledger.clearing() })
@@ -192,7 +198,8 @@ impl Replica {
     }
 }
 
-/// Follows Raft, and is the only writer of [`Leadership`].
+/// Publishes the current [`Leadership`], from Raft's state and from whether upstream's placement leads. Nothing else
+/// writes that value.
 pub struct LeadershipTask {
     replica: Replica,
     changes: watch::Sender<Leadership>,

@@ -1,8 +1,10 @@
-//! Paces a rollout for sidecars that find placement through its headless Service, as those of older pods do.
+//! Delays a replica's shutdown during a rollout, for the sake of sidecars that find placement through its headless
+//! Service, as those of older pods do.
 //!
-//! DNS names a deleted pod for 30 s, and a sidecar waits 20 s there. But it only asks DNS when its stream ends. So a
-//! replica that has such sidecars keeps serving them until DNS has forgotten the pod that was replaced before it.
-//! Afterwards it keeps its own address until they have reconnected.
+//! DNS caches return the address of a deleted pod for 30 s, and a sidecar that dials it waits 20 s for a timeout. But a
+//! sidecar resolves the name only when its stream ends. So a replica with such sidecars keeps serving them until the
+//! caches have dropped the pod that was replaced before it. After closing its ports, it keeps its pod and IP address
+//! until they have had time to reconnect.
 
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -23,18 +25,19 @@ use tonic::body::Body;
 
 use crate::diversion::{self, DNS_CACHE, Diversion, HEADLESS_SERVICE};
 
-/// A sidecar finishes its turns, and then tries the addresses one after the other.
+/// Time allowed for a sidecar to reconnect: it finishes its actor calls, and then tries the addresses one after the
+/// other.
 const RECONNECTING: Duration = Duration::from_secs(5);
-/// Raft announces no change of an address.
+/// Polling interval. The addresses of the members are polled, because Raft does not announce their changes.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 
 pub struct StaleDns {
     node: Node,
     own_ip: Option<IpAddr>,
     sidecars: Sidecars,
-    /// Whether there were any when the replica ended its streams.
+    /// Whether sidecars that depend on DNS were still connected when the replica began to end its streams.
     left_sidecars: AtomicBool,
-    /// When a member last came, left or moved.
+    /// When another Raft member last joined, left or changed its address.
     changed: Mutex<Instant>,
 }
 
@@ -66,8 +69,9 @@ impl StaleDns {
         }
     }
 
-    /// Waits for kube-proxy, and for DNS up to [`DNS_CACHE`] in all. DNS is not waited for if other replicas stop too,
-    /// because they may need this one to end.
+    /// Delays the shutdown until kube-proxy has removed this pod and, if connected sidecars depend on DNS, until the
+    /// caches are up to date. That takes at most [`DNS_CACHE`] in all. It does not wait for DNS if other replicas are
+    /// stopping too, because they may need this one to exit.
     pub async fn outlast(&self) {
         let before = self.node.status();
         let is_worth_it = || {
@@ -80,8 +84,10 @@ impl StaleDns {
         self.left_sidecars.store(self.sidecars.depend_on_dns(), Ordering::Relaxed);
     }
 
-    /// For a replica that has closed its ports: while its pod exists, sidecars are refused at once and try the next
-    /// address. If no other replica runs, they need the next pod instead.
+    /// Keeps the process alive for up to [`RECONNECTING`] after its ports have closed, if it had sidecars that depend
+    /// on DNS. While the pod exists, their connections to it are refused at once instead of timing out, and they try
+    /// the next address. Returns early if no other replica is listening, because the sidecars then need this pod's
+    /// replacement.
     pub async fn keep_address(&self) {
         let (others, until) = (self.other_members(), Instant::now() + RECONNECTING);
         let listens = async |address| matches!(timeout(LOOK_EVERY, TcpStream::connect(address)).await, Ok(Ok(_)));
@@ -99,10 +105,12 @@ impl StaleDns {
     }
 }
 
-/// Waits for kube-proxy. While it `is_worth_it`, it then waits until DNS has forgotten the members from before `changed`.
+/// Waits for kube-proxy, and then until [`DNS_CACHE`] has passed since `changed`, the last change of the members. The
+/// second wait ends early when `is_worth_it` returns false.
 async fn wait_for_caches(changed: &Mutex<Instant>, is_worth_it: impl Fn() -> bool) {
     let began = Instant::now();
-    // A follower may learn the address of the pod before it only after that pod is ready, and this one is stopped.
+    // A follower may learn the address of the previously replaced pod only after its own shutdown has begun. So
+    // `changed` is read again each time, but counts as no later than `began`.
     let expiry = || began.min(*changed.lock()) + DNS_CACHE;
     let waits = || is_worth_it() && Instant::now() < expiry();
     sleep(runtime::PROXY_DELAY).await;
@@ -121,13 +129,15 @@ type Counter = Arc<AtomicUsize>;
 #[derive(Default)]
 struct Sidecars {
     diversion: Diversion,
+    /// Connections that dialled the name of the headless Service or this pod's address.
     headless: Counter,
-    /// These count only if there was a diversion, which DNS may tell after they have connected.
+    /// Other connections, opened while an upgrade may have pointed the headless Service's name at the ClusterIP. They
+    /// count only if such a diversion was seen, which DNS may reveal after they have connected.
     early: Counter,
 }
 
 impl Sidecars {
-    /// Returns the counter that now includes the connection, if any does.
+    /// Counts a new connection. Returns the counter to decrement when it closes, or `None` if it cannot depend on DNS.
     fn add(&self, dials_headless: bool) -> Option<Counter> {
         let counter = if dials_headless { &self.headless } else { self.diversion.may_last().then_some(&self.early)? };
         counter.fetch_add(1, Ordering::Relaxed);
@@ -140,7 +150,8 @@ impl Sidecars {
     }
 }
 
-/// Sidecars dial the name, or an address that it resolves to.
+/// Whether the host in a request's URI shows that the sidecar used the headless Service. Such a sidecar dials either
+/// the name of that Service, or the pod address that the name resolved to.
 fn is_headless(host: &str, own_ip: Option<IpAddr>) -> bool {
     match host.trim_matches(['[', ']']).parse() {
         Ok(address) => Some(address) == own_ip,
@@ -148,7 +159,7 @@ fn is_headless(host: &str, own_ip: Option<IpAddr>) -> bool {
     }
 }
 
-/// The service for sidecars, which counts those that have found it through the headless Service.
+/// Wraps the gRPC service for sidecars, to count the connections that came through the headless Service.
 pub struct Observed(pub PlacementService, pub Arc<StaleDns>);
 
 pub struct SidecarConnection {
@@ -177,7 +188,8 @@ impl Connection for SidecarConnection {
     type Body = Body;
 
     async fn call(self: Arc<Self>, request: Request<RequestBody>) -> Response<Body> {
-        // The operator dials addresses too, but waits for none.
+        // Count only the streams of sidecars. The operator dials pod addresses too, but a stale address does not block
+        // it.
         if request.uri().path() == RING_PATH {
             let dials_headless = request.uri().host().is_some_and(|host| is_headless(host, self.stale_dns.own_ip));
             self.counted_in.get_or_init(|| self.stale_dns.sidecars.add(dials_headless));

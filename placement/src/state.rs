@@ -1,4 +1,5 @@
-//! The routes `/placement/state` and `/readyz`. The state has upstream's JSON.
+//! Two HTTP routes on the health port. `/placement/state` lists the actor hosts of each namespace in upstream's JSON
+//! format, and `/readyz` tells whether this replica reaches a Raft quorum.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,16 +16,16 @@ use crate::raft::Replica;
 use actor_placement::core::{Host, SidecarVersion};
 use actor_placement::hub::{HubHandle, NamespaceSummary};
 
-/// Number of REPORT in the protocol.
+/// Protobuf number of the operation `REPORT`, which the JSON shows in the field `operation`.
 const REPORT: u64 = 1;
 
-/// `metadata`: whether to serve `/placement/state`.
+/// Builds the routes. `/placement/state` is served only if `metadata` is true.
 pub fn routes(hub: HubHandle, replica: Replica, metadata: bool) -> Router {
     let ready = Router::new().route("/readyz", get(readyz)).with_state(replica);
     if !metadata {
         return ready;
     }
-    // The hub copies all hosts for each request.
+    // Rate-limited, because each request makes placement's main task copy all hosts.
     ready.merge(paced(Router::new().route("/placement/state", get(state)).with_state(hub)))
 }
 
@@ -38,7 +39,8 @@ async fn state(State(hub): State<HubHandle>) -> Response {
     Json(hub.summaries().await.as_deref().map(Tables::of)).into_response()
 }
 
-/// Like its parts, it omits zero and empty fields, and borrows the names: a table may have a million.
+/// The JSON of `/placement/state`. This type and its parts omit zero and empty fields. They borrow names instead of
+/// copying them, because a table may contain a million.
 #[derive(Serialize)]
 struct Tables<'a> {
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
@@ -47,7 +49,7 @@ struct Tables<'a> {
 
 #[derive(Serialize)]
 struct Table<'a> {
-    /// Sorted by name.
+    /// The hosts of the namespace, sorted by name.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     hosts: Vec<Row<'a>>,
     #[serde(skip_serializing_if = "is_zero")]

@@ -1,25 +1,28 @@
-//! Which host owns an actor, by the hashes that sidecars use (docs/compatibility/placement.md).
+//! Computes which host owns an actor, by the two hashes that sidecars use: a consistent hash ring, and rendezvous
+//! hashing (docs/compatibility/placement.md).
 //!
-//! Both hashes give each host a rank for an actor that does not depend on other hosts. The lowest rank wins.
+//! For a given actor, each hash gives every host a *rank* that does not depend on the other hosts. The host with the
+//! lowest rank owns the actor.
 
 use std::sync::Arc;
 
 use xxhash_rust::xxh64::Xxh64;
 
-/// Places of a host on the ring: the default of placement's `--replicationFactor`.
+/// Number of virtual nodes that each host has on the ring by default, as in placement's `--replicationFactor`.
 pub const REPLICATION_FACTOR: u32 = 100;
 
 /// An actor id, prepared for one of the hashes.
 #[derive(Clone, Copy, Debug)]
 pub enum Actor<'a> {
-    /// Its place on the ring, which every sidecar uses with the protocol of the placement service.
+    /// The position of the id on the hash ring, which sidecars use with the protocol of the placement service.
     Ring(u64),
-    /// Sidecars of 1.19 use this hash if the scheduler places them.
+    /// The id itself, for rendezvous hashing, which daprd 1.19 uses if the scheduler places actors.
     Rendezvous(&'a str),
 }
 
 impl Actor<'_> {
-    /// Hashes the id once for all hosts.
+    /// Hashes an actor id to its position on the ring, so that it can be ranked against many hosts without hashing it
+    /// again.
     pub fn on_ring(id: &str) -> Self {
         Self::Ring(place(id))
     }
@@ -29,12 +32,13 @@ impl Actor<'_> {
 #[derive(Debug)]
 pub struct ActorHost {
     address: Arc<str>,
-    /// In ascending order.
+    /// Positions of the host's virtual nodes on the ring, in ascending order.
     places: Box<[u64]>,
 }
 
 impl ActorHost {
-    /// `address` is the one that the sidecar reports to placement.
+    /// Computes the host's `replication_factor` virtual nodes, but at least one. `address` must be the one that the
+    /// sidecar reports to placement.
     pub fn new(address: Arc<str>, replication_factor: u32) -> Self {
         let mut places: Box<[u64]> =
             (0..replication_factor.max(1)).map(|number| place(&format!("{address}{number}"))).collect();
@@ -42,10 +46,10 @@ impl ActorHost {
         Self { address, places }
     }
 
-    /// Of all hosts of the actor's type, the one with the lowest rank owns it.
+    /// This host's rank for `actor`. Among all hosts of the actor's type, the one with the lowest rank owns it.
     pub fn rank(&self, actor: Actor<'_>) -> u64 {
         match actor {
-            // The distance to the host's next place.
+            // The distance from the actor to the host's next virtual node, wrapping around the ring.
             Actor::Ring(from) => {
                 self.places[self.places.partition_point(|place| *place < from) % self.places.len()].wrapping_sub(from)
             }
@@ -60,6 +64,7 @@ impl ActorHost {
     }
 }
 
+/// Position of `text` on the ring: the first 8 bytes of its BLAKE2b-512 hash, little-endian.
 fn place(text: &str) -> u64 {
     u64::from_le_bytes(blake2b_simd::blake2b(text.as_bytes()).as_bytes().first_chunk().copied().unwrap_or_default())
 }

@@ -1,7 +1,7 @@
-//! Detects upstream's placement by its messages to the Raft port.
+//! Detects upstream's placement, Dapr's Go implementation, by the messages that it sends to the Raft port.
 //!
-//! Upstream's replicas have the same list of members, and send their own Raft messages to this port. During a rollback
-//! these messages say that upstream's placement takes over, and when it has a leader.
+//! Upstream's replicas have the same list of members, and send their own Raft messages to this port. During a rollback,
+//! these messages show that upstream's replicas are running, and whether they have elected a leader.
 
 use std::io;
 use std::pin::Pin;
@@ -15,14 +15,16 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tonic::transport::server::Connected;
 
-/// Type of an AppendEntries in hashicorp/raft. Only leaders send it.
+/// Type byte of an AppendEntries request in hashicorp/raft, which upstream uses. Only leaders send it.
 const APPEND_ENTRIES: u8 = 0;
-/// A leader without valid answers repeats its heartbeat after 1.4 s at most.
+/// Upstream counts as leading for this long after its last AppendEntries. Its leader repeats a heartbeat that got no
+/// valid answer after at most 1.4 s.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
-/// Replicas without a leader ask for votes every 2 to 4 s.
+/// Upstream counts as running for this long after any message. Its replicas ask for votes every 2 to 4 s while they
+/// have no leader.
 const REPLICA_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// When upstream's replicas last sent something.
+/// When any of upstream's replicas last sent a message, and when its leader did.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct LastMessages {
     replica: Option<Instant>,
@@ -37,7 +39,7 @@ impl LastMessages {
     }
 }
 
-/// Clones share what they detected.
+/// Detector of upstream's replicas. Clones share what they have detected.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Upstream(watch::Sender<LastMessages>);
 
@@ -51,12 +53,13 @@ impl Upstream {
         self.0.borrow().replica.is_some_and(|last| last.elapsed() < REPLICA_TIMEOUT)
     }
 
-    /// Looks at the first bytes of a connection.
+    /// Wraps a connection, so that its first bytes are checked for a message of upstream.
     pub fn watch(&self, connection: Connection) -> Watched {
         Watched { connection, upstream: Some(self.clone()) }
     }
 
-    /// A message of hashicorp/raft begins with its type and a MessagePack map, whose first key is `Addr`.
+    /// Records the time if `first`, the first bytes of a connection, is a message of hashicorp/raft. Such a message
+    /// begins with a type byte and a MessagePack map whose first key is `Addr`.
     fn detect(&self, first: &[u8]) {
         let [kind, 0x80..=0x8f, 0xa4, b'A', b'd', b'd', b'r', ..] = first else { return };
         let now = Some(Instant::now());
@@ -71,7 +74,7 @@ impl Upstream {
 
 pub(super) struct Watched {
     connection: Connection,
-    /// `None` after the first bytes.
+    /// The detector that gets the first read. `None` after that read.
     upstream: Option<Upstream>,
 }
 
