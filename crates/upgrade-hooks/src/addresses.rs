@@ -1,7 +1,8 @@
-//! Takes the old pods of placement out of its two Services while they still run.
+//! Takes the old pods of placement out of its two Services during an upgrade, while these pods still run.
 //!
-//! Their streams continue. Meanwhile the name of the headless Service resolves to the address of the other Service, which
-//! never changes, and which refuses connections at once while it has no pod.
+//! Sidecars that are connected to them stay connected. Meanwhile the name of the headless Service resolves to
+//! the *stable* address, which is the ClusterIP of the other Service. That address never changes, and it refuses
+//! connections at once while it has no pod, so sidecars do not wait for a timeout.
 
 use anyhow::{Context as _, Result};
 use k8s_openapi::api::core::v1::Service;
@@ -13,11 +14,13 @@ use serde_json::{Value, json};
 use super::requests::{MANAGER, PLACEMENT as HEADLESS, deleted};
 use super::rollout::REVISION;
 
+/// Name of placement's ClusterIP Service.
 const STABLE: &str = "dapr-placement-server-api";
-/// The EndpointSlice with the address of [`STABLE`].
+/// Name of the EndpointSlice that adds the address of [`STABLE`] to the headless Service.
 const SLICE: &str = "dapr-placement-server-upgrade";
-/// Annotation of the headless Service from before the first change until the last is undone. It tells the chart that an
-/// earlier upgrade has left something: Helm may replace a selector, and its user may have no right to read [`SLICE`].
+/// Annotation that the headless Service has from before the first change until the last one is undone. It tells the
+/// chart that an earlier upgrade has left changes behind. The chart cannot rely on the changes themselves: Helm may
+/// overwrite a selector, and the user who runs Helm may not be allowed to read [`SLICE`].
 const DIVERTED: &str = "dapr.io/diverted";
 
 pub struct Addresses {
@@ -33,7 +36,8 @@ impl Addresses {
         }
     }
 
-    /// Adds the stable address to the name of the headless Service. Returns false if one of the Services is missing.
+    /// Makes the name of the headless Service also resolve to the stable address. Returns false if one of the Services
+    /// is missing.
     pub async fn add_stable(&self) -> Result<bool> {
         let (Some(headless), Some(stable)) = (self.find(HEADLESS).await?, self.find(STABLE).await?) else {
             println!("Service {HEADLESS} or {STABLE} does not exist, so sidecars may wait for DNS");
@@ -58,23 +62,26 @@ impl Addresses {
         Ok(true)
     }
 
-    /// Leaves only the pods of this revision in DNS.
+    /// Restricts the headless Service to the pods of this revision, so that DNS stops returning the others.
     pub async fn take_out_of_dns(&self, revision: &str) -> Result<()> {
         self.patch(HEADLESS, json!({ "spec": { "selector": { REVISION: revision } } })).await.map(drop)
     }
 
-    /// Leaves no pod in DNS, in a way that lets Helm change the selector afterwards.
+    /// Makes the headless Service select no pods, in a way that still lets Helm change the selector afterwards.
     pub async fn take_all_out_of_dns(&self) -> Result<()> {
         self.patch_and_disown(HEADLESS, json!({ "selector": { REVISION: "none" } })).await
     }
 
-    /// Leaves only the pods of this revision behind the stable address. kube-proxy would use an old pod until after its
-    /// network is gone. New pods serve a second or two before their probes tell it.
+    /// Restricts the ClusterIP Service to the pods of this revision, including those that are not ready yet.
+    ///
+    /// Otherwise kube-proxy would route to an old pod until after its network is gone. Unready pods are included
+    /// because new pods serve a second or two before their readiness probes pass.
     pub async fn take_out_of_proxy(&self, revision: &str) -> Result<()> {
         let spec = json!({ "selector": { REVISION: revision }, "publishNotReadyAddresses": true });
         self.patch(STABLE, json!({ "spec": spec })).await.map(drop)
     }
 
+    /// Whether the headless Service is restricted to a pod revision other than this one.
     pub async fn select_other_than(&self, revision: &str) -> Result<bool> {
         let selector = self.find(HEADLESS).await?.and_then(|service| service.spec?.selector).unwrap_or_default();
         Ok(selector.get(REVISION).is_some_and(|selected| selected != revision))
@@ -100,7 +107,8 @@ impl Addresses {
         self.patch_and_disown(name, spec).await
     }
 
-    /// A selector has one manager as a whole. If that stayed ours, server-side apply could never change it again.
+    /// Patches the `spec` of a Service, and then removes this hook from its `managedFields`. Server-side apply treats a
+    /// selector as one field, so Helm could not change it again while the hook owned it.
     async fn patch_and_disown(&self, name: &str, spec: Value) -> Result<()> {
         let mut managers = self.patch(name, json!({ "spec": spec })).await?.metadata.managed_fields.unwrap_or_default();
         managers.retain(|entry| entry.manager.as_deref() != Some(MANAGER));

@@ -1,4 +1,5 @@
-//! Applies the CRDs of the chart, which Helm installs once and never upgrades.
+//! Creates or updates the chart's CRDs during an upgrade, because Helm installs them once and never upgrades them. An
+//! installed CRD is left alone if the chart's version would drop one of its fields or versions.
 
 use std::fs;
 use std::path::Path;
@@ -37,13 +38,15 @@ async fn apply_file(api: &Api<CustomResourceDefinition>, path: &Path) -> Result<
         return Ok(());
     }
     println!("updating CRD {name}");
-    // The operator has written the address and the CA bundle in `conversion`.
+    // Patch only these two fields, to keep the webhook address and CA bundle that the operator has written to
+    // `conversion`.
     let patch = json!({ "spec": { "names": spec["names"], "versions": spec["versions"] } });
     api.patch(name, &PatchParams::default(), &Patch::Merge(patch)).await?;
     Ok(())
 }
 
-/// Takes two lists of versions. Returns the path of a version or a field that only the installed one has.
+/// Compares the `spec.versions` of the installed CRD with those of the chart's. Returns the path of a version or field
+/// that only the installed CRD has, such as `v1.rules.requires`.
 fn lost_field(installed: &Value, wanted: &Value) -> Option<String> {
     installed.as_array()?.iter().find_map(|version| {
         let same = wanted.as_array().into_iter().flatten().find(|other| other["name"] == version["name"]);
@@ -53,6 +56,8 @@ fn lost_field(installed: &Value, wanted: &Value) -> Option<String> {
     })
 }
 
+/// Compares two OpenAPI schemas. Returns the relative path of a field that only `installed` has, which is empty if the
+/// whole schema is missing from `wanted`.
 fn lost_below(installed: &Value, wanted: &Value) -> Option<String> {
     if installed.is_null() {
         return None;

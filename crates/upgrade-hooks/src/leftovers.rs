@@ -1,4 +1,5 @@
-//! The Jobs and rights of the chart's hooks, which Helm does not always remove.
+//! Cleans up the Jobs, RBAC objects and other resources of the chart's two upgrade hooks, which Helm does not always
+//! remove.
 
 use kube::api::{ApiResource, DeleteParams, DynamicObject, Patch, PatchParams};
 use kube::core::GroupVersionKind;
@@ -8,8 +9,9 @@ use serde_json::json;
 use super::requests::deleted;
 
 const RBAC: &str = "rbac.authorization.k8s.io";
+/// API group and kind of the objects that give a hook its permissions in the namespace.
 const RIGHTS: [(&str, &str); 3] = [("", "ServiceAccount"), (RBAC, "Role"), (RBAC, "RoleBinding")];
-/// The name of the second hook's Job and rights.
+/// Name of the Job of the hook that runs after the upgrade, and of its ServiceAccount, Role and RoleBinding.
 const FINISH: &str = "dapr-upgrade-finish";
 
 fn api(client: &Client, namespace: &str, (group, kind): (&str, &str)) -> Api<DynamicObject> {
@@ -21,8 +23,9 @@ fn api(client: &Client, namespace: &str, (group, kind): (&str, &str)) -> Api<Dyn
     }
 }
 
-/// Has Kubernetes delete the second hook's rights with its Job. Helm would delete them as soon as it gives up waiting,
-/// and the hook could then not follow a rollback.
+/// Makes the Job of the `finish` hook the owner of its ServiceAccount, Role and RoleBinding, so that Kubernetes deletes
+/// them with it. If Helm deleted them, it would do so as soon as it gives up waiting, and the hook, which is still
+/// running, could then not follow a rollback.
 pub async fn hand_rights_to(client: &Client, namespace: &str, job_uid: &str) {
     let owner = json!({ "apiVersion": "batch/v1", "kind": "Job", "name": FINISH, "uid": job_uid });
     let patch = Patch::Merge(json!({ "metadata": { "ownerReferences": [owner] } }));
@@ -33,7 +36,8 @@ pub async fn hand_rights_to(client: &Client, namespace: &str, job_uid: &str) {
     }
 }
 
-/// Only warns of failures. A Job whose pod starts late would disturb the release again.
+/// Deletes the Jobs and other objects that the hooks have left, because a Job whose pod starts late would disturb the
+/// release again. Failures are only printed as warnings.
 pub async fn remove(client: &Client, namespace: &str) {
     let jobs = ["dapr-upgrade-prepare", FINISH].map(|name| (("batch", "Job"), name));
     let others = [

@@ -1,9 +1,11 @@
-//! The steps before and after a change of the Helm release. The chart runs them as `operator upgrade`, and people as
-//! `kubectl dapr upgrade`. `docs/upgrade.md` is for users.
+//! The two steps around a Helm upgrade or rollback: `prepare` before it, and `finish` after it. The chart's hooks run
+//! them as `operator upgrade`, and users as `kubectl dapr upgrade`. `docs/upgrade.md` describes them for users.
 //!
-//! Sidecars find placement by the addresses of its pods. DNS names a deleted pod for up to 30 s, and a sidecar waits 20 s
-//! there. So `prepare` keeps Kubernetes from replacing the pods, and `finish` replaces them when DNS no longer names
-//! them. Either can be repeated after an interruption.
+//! Sidecars may find placement by the addresses of its pods. DNS caches return a deleted pod for up to 30 s, and a
+//! sidecar that dials it waits 20 s for a timeout. So `prepare` *holds* the StatefulSet, which keeps Kubernetes from
+//! replacing its pods. `finish` *diverts* placement's Services away from the old pods, and replaces these when DNS no
+//! longer returns them. The steps also apply the CRDs and replace the scheduler's pods. Either step can be repeated
+//! after an interruption.
 
 #![allow(missing_docs, reason = "only these two commands use this library")]
 
@@ -31,14 +33,17 @@ use self::rollout::{Next, Rollout};
 use self::stateful_set::Set;
 
 pub const SCHEDULER: &str = "dapr-scheduler-server";
-/// Label by which the Services of placement select pods of the scheduler. Upstream's scheduler does not get it.
+/// Label by which placement's Services select the scheduler's pods when those place actors. Pods of upstream's
+/// scheduler do not have it.
 const SERVES_PLACEMENT: &str = "dapr.io/serves-placement";
-/// The 30 s for which clusters cache a name, and the time in which a change reaches their DNS.
+/// Time until DNS stops returning a pod that has left its Service: 30 s of caching, plus the time that the change needs
+/// to reach the DNS server.
 const DNS_EXPIRY: Duration = Duration::from_secs(33);
 const TIMEOUT: Duration = Duration::from_mins(10);
-/// Within the grace period of the hook's pod.
+/// Timeout for restoring the Services at the end of `finish`. It fits into the termination grace period of the hook's
+/// pod.
 const RESTORE_TIMEOUT: Duration = Duration::from_secs(25);
-/// The time in which kube-proxy follows a change of a Service.
+/// Time that kube-proxy needs to apply a change of a Service.
 const PROXY_DELAY: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -59,13 +64,15 @@ pub enum Change {
     Remove,
 }
 
-/// What a change of the release needs.
+/// What the two steps have to do for one upgrade or rollback.
 #[derive(Debug)]
 pub struct Plan {
+    /// What the upgrade does to the placement service.
     pub placement: Change,
-    /// Whether the pods of the scheduler are replaced together.
+    /// Whether the steps replace the scheduler's pods, instead of a rolling update: one first, then the others
+    /// together.
     pub scheduler: bool,
-    /// Folder with CRDs in JSON.
+    /// Folder with CRDs as JSON files, which `prepare` applies.
     pub crds: Option<PathBuf>,
 }
 
@@ -90,7 +97,8 @@ impl Release {
         }
     }
 
-    /// Reads a plan from the cluster: `prepare` holds the service that places actors, and `finish` ends all that is held.
+    /// Derives a plan from the StatefulSets in the cluster. For `prepare`, it holds placement, or the scheduler if
+    /// there is no placement. For `finish`, it completes whatever an earlier `prepare` has begun.
     pub async fn plan(&self, step: Step) -> Result<Plan> {
         let (has_placement, has_scheduler) = (self.placement.exists().await?, self.scheduler.exists().await?);
         ensure!(has_placement || has_scheduler, "there is no StatefulSet {PLACEMENT} or {SCHEDULER}");
@@ -102,7 +110,7 @@ impl Release {
         Ok(Plan { placement, scheduler: has_scheduler && (step == Step::Finish || !has_placement), crds: None })
     }
 
-    /// Ends with an error after ten minutes, or when `stop` does.
+    /// Runs one step, and retries it after transient API errors. Fails after ten minutes, or when `stop` completes.
     pub async fn run(&self, step: Step, plan: &Plan, stop: impl Future<Output = ()>) -> Result<()> {
         let work = async || if step == Step::Prepare { self.prepare(plan).await } else { self.finish(plan).await };
         let outcome = tokio::select! {
@@ -113,7 +121,8 @@ impl Release {
         if step == Step::Prepare {
             return outcome;
         }
-        // Also after a failure or an abandoned change, because the diverted Services would not select later pods.
+        // Restore the Services even after a failure or an abandoned upgrade, because diverted Services would not select
+        // later pods.
         outcome.and(persist(RESTORE_TIMEOUT, async || self.addresses.restore().await).await)
     }
 
@@ -133,7 +142,7 @@ impl Release {
     }
 
     async fn finish(&self, plan: &Plan) -> Result<()> {
-        // An attempt that was killed may have left the Services with a revision that is no longer wanted.
+        // An earlier run that was killed may have left the Services selecting a pod revision that is no longer wanted.
         if plan.placement == Change::Replace
             && self.placement.is_held().await?
             && self.addresses.select_other_than(&self.placement.rollout().await?.revision).await?
@@ -141,7 +150,8 @@ impl Release {
             self.addresses.restore().await?;
         }
         if plan.placement == Change::Remove && self.placement.exists().await? {
-            // Until a scheduler that serves placement is ready, DNS would deny the name, and that answer is cached too.
+            // Until a scheduler that serves placement is ready, the name of placement would not resolve, and DNS would
+            // cache that negative answer too.
             self.addresses.add_stable().await?;
         }
         let started = Instant::now();
@@ -154,14 +164,14 @@ impl Release {
             Change::Replace => self.replace_placement().await,
             Change::Remove => {
                 self.scheduler.wait_for_rollout().await?;
-                // Helm has changed the Services before this command started.
+                // Helm changed the Services before this command started, so the DNS expiry can count from that start.
                 sleep_until(started + self.dns_expiry).await;
                 self.remove_placement().await
             }
         }
     }
 
-    /// New pods need a certificate, and Helm waits for sentry only with `--wait`.
+    /// Waits until sentry is rolled out. New pods need a certificate from it, and Helm waits for it only with `--wait`.
     async fn wait_for_sentry(&self) -> Result<()> {
         wait_until("sentry is rolled out", async || {
             let sentry = self.deployments.get("dapr-sentry").await.context("read Deployment dapr-sentry")?;
@@ -173,8 +183,11 @@ impl Release {
         .await
     }
 
-    /// Gives the name of placement the stable address. Without it DNS would deny the name until the first pod has an
-    /// address, and that answer is cached too. Pods of the scheduler leave the name, because the change replaces them.
+    /// Prepares DNS for a placement StatefulSet that the upgrade will create.
+    ///
+    /// Adds the ClusterIP to the name of the headless Service. Otherwise that name would not resolve until the first
+    /// pod has an address, and DNS would cache the negative answer. If scheduler pods serve placement under that name,
+    /// takes them out of DNS and waits for the caches, because the upgrade replaces them.
     async fn expect_placement(&self) -> Result<()> {
         if self.addresses.add_stable().await? && self.scheduler.has_pods_with(SERVES_PLACEMENT).await? {
             self.addresses.take_all_out_of_dns().await?;
@@ -214,7 +227,8 @@ impl Release {
         self.placement.release().await
     }
 
-    /// Takes the outdated pods out of the Services. Ends early if the template changes.
+    /// Takes the outdated pods out of placement's Services, and waits until DNS and kube-proxy have followed. Returns
+    /// early if the pod template changes meanwhile.
     async fn divert(&self, rollout: &Rollout) -> Result<()> {
         if !self.addresses.add_stable().await? {
             return Ok(());
@@ -233,7 +247,8 @@ impl Release {
         Ok(())
     }
 
-    /// One pod goes first: it does not start if it cannot take the jobs over, and the other two continue then.
+    /// Replaces one pod of the scheduler, and the others once it is ready. If the new pod cannot take over the existing
+    /// jobs it does not start, and the other two keep serving.
     async fn replace_scheduler(&self) -> Result<()> {
         while self.scheduler.is_held().await? {
             let rollout = self.scheduler.rollout().await?;

@@ -1,4 +1,4 @@
-//! What the requests of all steps share.
+//! Helpers for the upgrade hooks' requests to the Kubernetes API: retries, polling, and deletions that can be repeated.
 
 use std::time::Duration;
 
@@ -6,12 +6,13 @@ use anyhow::{Result, anyhow};
 use tokio::time::{sleep, timeout};
 
 pub const PLACEMENT: &str = "dapr-placement-server";
-/// Manager of the fields that the commands write.
+/// Field manager name under which the hooks write to Kubernetes objects.
 pub const MANAGER: &str = "dapr-upgrade";
 pub const POLL_EVERY: Duration = Duration::from_millis(500);
 const RETRY_AFTER: Duration = Duration::from_secs(2);
 
-/// Begins `work` anew while the API server is unreachable or overloaded.
+/// Runs `work`, and restarts it from the beginning whenever it fails because the API server is unreachable or
+/// overloaded. Fails if it has not finished within `limit`.
 pub async fn persist(limit: Duration, work: impl AsyncFn() -> Result<()>) -> Result<()> {
     let passes = |error: &kube::Error| match error {
         kube::Error::Api(status) => status.code == 429 || status.code >= 500,
@@ -44,7 +45,8 @@ pub async fn wait_until(what: &str, holds: impl AsyncFn() -> Result<bool>) -> Re
     Ok(())
 }
 
-/// The object is gone, whoever deleted it. A conflict means that its name is now that of another one.
+/// Treats a delete request as successful if the object is already gone. That includes a conflict (409), which means
+/// that another object now has its name.
 pub fn deleted<T>(answer: kube::Result<T>) -> kube::Result<()> {
     match answer {
         Err(kube::Error::Api(status)) if matches!(status.code, 404 | 409) => Ok(()),

@@ -1,9 +1,11 @@
-//! Decides which pods of a StatefulSet the hook of an upgrade replaces next. It has no memory, because a rollback or
-//! another upgrade may change the template at any time, and old pods may then be the wanted ones.
+//! Decides which pods of a StatefulSet an upgrade hook replaces next.
+//!
+//! Each decision uses only the current pods and template, and no state from earlier steps. A rollback or another
+//! upgrade may change the template at any time, and the old pods may then be the wanted ones again.
 
 use k8s_openapi::api::core::v1::Pod;
 
-/// Label of a pod with the revision of its template.
+/// Label in which Kubernetes records the revision of the template that a pod was created from.
 pub const REVISION: &str = "controller-revision-hash";
 
 #[derive(Debug)]
@@ -12,7 +14,9 @@ pub struct Rollout {
     pub revision: String,
     /// The pods of other revisions, in the order of their names.
     pub outdated: Vec<Pod>,
+    /// The pods of the template's revision.
     current: Vec<Pod>,
+    /// The set's desired number of replicas.
     wanted: usize,
 }
 
@@ -41,7 +45,8 @@ impl Rollout {
         self.outdated.is_empty() && self.ready() >= self.wanted
     }
 
-    /// For replicas that cannot form one cluster with the new ones.
+    /// The next step if all outdated pods are to be replaced at once. This is for old replicas that cannot form one
+    /// cluster with the new ones.
     pub fn all_together(&self) -> Next<'_> {
         match self.outdated.iter().find(|pod| stays(pod)) {
             Some(_) => Next::Rest,
@@ -50,18 +55,20 @@ impl Rollout {
         }
     }
 
-    /// The others go only when one new pod is ready. A pod that is missing or ending will be that one.
+    /// The next step if one pod is to be replaced first, and the others only when a new pod is ready. If a pod is
+    /// already missing or terminating, its replacement serves as that first one.
     pub fn one_first(&self) -> Next<'_> {
         if self.ready() > 0 || self.outdated.is_empty() {
             return self.all_together();
         }
         let is_untouched =
             self.current.is_empty() && self.outdated.len() >= self.wanted && self.outdated.iter().all(stays);
-        // Beside a pod that is down, another would cost the quorum.
+        // Prefer a pod that is not ready: while one is down, deleting another would lose the quorum.
         self.outdated.iter().max_by_key(|pod| !is_ready(pod)).filter(|_| is_untouched).map_or(Next::Wait, Next::One)
     }
 }
 
+/// Whether the pod is not terminating.
 fn stays(pod: &Pod) -> bool {
     pod.metadata.deletion_timestamp.is_none()
 }

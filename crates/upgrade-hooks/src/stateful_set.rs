@@ -1,4 +1,7 @@
-//! Decides in place of Kubernetes when the pods of a StatefulSet are replaced.
+//! Takes control of when the pods of a StatefulSet are replaced during an upgrade.
+//!
+//! A *held* set has the update strategy `OnDelete`, so Kubernetes keeps its pods when the template changes, and the
+//! upgrade hook deletes them itself. A *kept* set has an annotation that stops Helm from deleting it.
 
 use std::sync::Once;
 
@@ -12,10 +15,11 @@ use serde_json::{Value, json};
 use super::requests::{deleted, wait_until};
 use super::rollout::{REVISION, Rollout};
 
-/// Annotation with the update strategy that the set had before it was held. The chart reads it, too.
+/// Annotation that marks a set as held, and stores its previous update strategy. The chart reads it too.
 const STRATEGY: &str = "dapr.io/update-strategy";
+/// Annotation that stops Helm from deleting an object, if its value is `keep`.
 const KEEP: &str = "helm.sh/resource-policy";
-/// Tells the hook's [`KEEP`] from that of a user.
+/// Annotation that marks [`KEEP`] as set by the hook, not by a user.
 const KEPT: &str = "dapr.io/kept";
 
 pub struct Set {
@@ -47,6 +51,7 @@ impl Set {
         Ok(self.get().await?.annotations().contains_key(KEPT))
     }
 
+    /// Prints that the hook is waiting for the new pods, but only on the first call.
     pub fn tell_wait(&self) {
         self.told_wait.call_once(|| println!("waiting until the new pods of {} are ready", self.name));
     }
@@ -55,7 +60,8 @@ impl Set {
         Ok(self.list_pods().await?.iter().any(|pod| pod.labels().contains_key(label)))
     }
 
-    /// Keeps the pods when the template changes. A set that its owner updates by hand stays as it is.
+    /// Switches the set to `OnDelete`, so that its pods stay when the template changes. A set that already has that
+    /// strategy, for example because its owner updates it by hand, is left unchanged.
     pub async fn hold(&self) -> Result<()> {
         let strategy = self.get().await?.spec.and_then(|spec| spec.update_strategy).unwrap_or_default();
         if strategy.type_.as_deref() == Some("OnDelete") {
@@ -69,7 +75,8 @@ impl Set {
         .await
     }
 
-    /// Undoes [`Set::hold`]. If the set was not held, waits until Kubernetes has replaced its pods.
+    /// Undoes [`Set::hold`]. If the set was not held, waits until Kubernetes has replaced its pods, unless its owner
+    /// has chosen `OnDelete`.
     pub async fn release(&self) -> Result<()> {
         let set = self.get().await?;
         let kind = set.spec.as_ref().and_then(|spec| spec.update_strategy.as_ref()?.type_.as_deref());
@@ -93,7 +100,7 @@ impl Set {
         self.patch(json!({ "metadata": { "annotations": { KEEP: null, KEPT: null } } })).await
     }
 
-    /// Whether the template has this argument.
+    /// Whether a container in the pod template has this command-line argument.
     pub async fn has_argument(&self, argument: &str) -> Result<bool> {
         let pod = self.get().await?.spec.and_then(|spec| spec.template.spec).unwrap_or_default();
         Ok(pod.containers.iter().flat_map(|container| &container.args).flatten().any(|found| found == argument))
@@ -101,7 +108,8 @@ impl Set {
 
     pub async fn delete(&self) -> Result<()> {
         println!("deleting {}", self.name);
-        // The garbage collector would give them their whole grace period, which the kubelet does not shorten later.
+        // Delete the pods first, with a short grace period. The garbage collector would give them their full one, which
+        // the kubelet does not shorten later.
         for pod in self.list_pods().await? {
             self.delete_pod(&pod, together()).await?;
         }
@@ -110,13 +118,14 @@ impl Set {
         wait_until("its pods have ended", async || Ok(self.list_pods().await?.is_empty())).await
     }
 
-    /// Replaces a pod while the others serve.
+    /// Deletes one pod with its normal grace period, so that Kubernetes replaces it while the others keep serving.
     pub async fn replace_one(&self, pod: &Pod) -> Result<()> {
         println!("replacing {} first", pod.name_any());
         self.delete_pod(pod, DeleteParams::default()).await
     }
 
-    /// Replaces the outdated pods, as long as the template stays that of `rollout`.
+    /// Deletes all outdated pods without waiting in between. Stops if the set's template no longer has the revision of
+    /// `rollout`.
     pub async fn replace_together(&self, rollout: &Rollout) -> Result<()> {
         for pod in &rollout.outdated {
             if !self.still_wants(rollout).await? {
@@ -128,7 +137,7 @@ impl Set {
         Ok(())
     }
 
-    /// Never deletes its successor, which has the same name.
+    /// Deletes exactly this pod. A precondition on its UID protects its replacement, which has the same name.
     async fn delete_pod(&self, pod: &Pod, how: DeleteParams) -> Result<()> {
         let (name, how) = (pod.name_any(), how.preconditions(Preconditions { uid: pod.uid(), resource_version: None }));
         deleted(self.pods.delete(&name, &how).await).with_context(|| format!("delete pod {name}"))
@@ -139,11 +148,13 @@ impl Set {
         wait_until(&what, async || Ok(self.rollout().await?.is_done())).await
     }
 
+    /// Whether the set's template still has the revision of `rollout`.
     pub async fn still_wants(&self, rollout: &Rollout) -> Result<bool> {
         Ok(revision(&self.get().await?) == Some(rollout.revision.as_str()))
     }
 
-    /// The set is read last, so that no pod is of a later template.
+    /// Reads the pods and the current revision of the template. The set is read after the pods, so that no pod can be
+    /// newer than that revision and be mistaken for outdated.
     pub async fn rollout(&self) -> Result<Rollout> {
         loop {
             let (pods, set) = (self.list_pods().await?, self.get().await?);
@@ -175,13 +186,14 @@ impl Set {
     }
 }
 
-/// The revision of the template; `None` until Kubernetes has seen that.
+/// The revision of the set's pod template. `None` until the StatefulSet controller has observed the latest change.
 fn revision(set: &StatefulSet) -> Option<&str> {
     let status = set.status.as_ref().filter(|status| status.observed_generation >= set.metadata.generation)?;
     status.update_revision.as_deref()
 }
 
-/// Replicas that stop together would wait in vain to hand their leadership over. They lose nothing if they are killed.
+/// Delete options with a grace period of 2 s, for replicas that stop together. They would wait in vain to transfer
+/// their leadership, and they lose nothing if they are killed.
 fn together() -> DeleteParams {
     DeleteParams::default().grace_period(2)
 }
