@@ -10,7 +10,8 @@ use serde_json::value::RawValue;
 
 /// Default number of objects on one page of a list. A page is one buffer, so this limits memory.
 const PAGE_SIZE: u32 = 500;
-/// After this time the server ends a watch. Load balancers cut idle connections after five minutes.
+/// The `timeoutSeconds` of a watch, after which the server ends it. It is below the five minutes after which load
+/// balancers cut idle connections.
 pub(crate) const WATCH_SECONDS: u32 = 290;
 
 /// All objects of one resource, in the cluster or in a namespace.
@@ -88,12 +89,12 @@ impl Collection {
         &self.root
     }
 
-    /// The resource as in API paths, for example `components`.
+    /// The plural name of the resource, as in API paths, for example `components`.
     pub fn plural(&self) -> &str {
         &self.plural
     }
 
-    /// `None` for the whole cluster.
+    /// The namespace that the collection is restricted to; `None` for the whole cluster.
     pub fn namespace(&self) -> Option<&str> {
         self.namespace.as_deref()
     }
@@ -164,14 +165,14 @@ struct Metadata {
 }
 
 impl<'a> Object<'a> {
-    /// `None` for an object without a name.
+    /// Decodes only the namespace, name and version. Returns `None` if they are malformed or the name is missing.
     pub(crate) fn of(json: &'a RawValue) -> Option<Self> {
         let Head { metadata } = serde_json::from_str(json.get()).ok()?;
         let Metadata { namespace, name, resource_version } = metadata;
         (!name.is_empty()).then_some(Self { key: Key { namespace, name }, version: resource_version, json })
     }
 
-    /// The object byte for byte.
+    /// The object's JSON, exactly as the API server sent it.
     pub fn json(&self) -> &'a RawValue {
         self.json
     }

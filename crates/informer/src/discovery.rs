@@ -55,13 +55,13 @@ fn get(path: &str) -> kube::Result<Request<Vec<u8>>> {
     Request::get(path).body(Vec::new()).map_err(kube::Error::HttpError)
 }
 
-/// `resources`: the resources of an API version, as JSON.
+/// Whether `resources`, the discovery JSON of one API version, lists the resource `plural`.
 fn has_resource(resources: &str, plural: &str) -> serde_json::Result<bool> {
     let found: Resources = serde_json::from_str(resources)?;
     Ok(found.resources.iter().any(|resource| resource.name == plural))
 }
 
-/// `groups`: all API groups, as JSON.
+/// Whether `groups`, the discovery JSON of `/apis`, lists `group_version`, such as `dapr.io/v1alpha1`.
 fn has_version(groups: &str, group_version: &str) -> serde_json::Result<bool> {
     let found: Groups = serde_json::from_str(groups)?;
     let mut versions = found.groups.iter().flat_map(|group| &group.versions);

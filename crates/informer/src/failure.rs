@@ -1,8 +1,9 @@
-//! Failures of requests, classified by the reaction to them.
+//! Classifies failed requests to the Kubernetes API server by how an informer must react to them.
 
 use std::time::Duration;
 
-/// Characters of an error that are kept. A proxy may answer with a whole page.
+/// Maximum length of an error text, in characters. Longer ones are truncated, because a proxy may answer with a whole
+/// web page.
 const TEXT_LIMIT: usize = 300;
 
 /// Why a list or watch failed.
@@ -14,13 +15,13 @@ pub(crate) struct Failure {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum FailureKind {
-    /// The version, or the page of a list, is too old.
+    /// The `resourceVersion`, or the continue token of a paged list, is too old (status 410).
     Expired,
     /// The resource was not found.
     NotFound,
     /// Permission is missing, or the resource does not support the verb.
     Forbidden,
-    /// The server asks to wait.
+    /// The server is overloaded or unavailable (status 429 or 503), and may have named a time to wait.
     Overloaded { retry_after: Duration },
     /// Any other response, for example status 500.
     Unexpected,
@@ -72,8 +73,8 @@ impl From<kube::Error> for Failure {
     }
 }
 
-/// Whether the API server itself says that object `name` does not exist. The 404 of a proxy, or of a resource that is
-/// not served, names no object.
+/// Whether `status` is the API server's own answer that the object `name` does not exist. A 404 from a proxy, or for a
+/// resource type that is not served, names no object and so does not count.
 #[must_use]
 pub fn is_missing(status: &kube::core::Status, name: &str) -> bool {
     status.code == 404 && status.details.as_ref().is_some_and(|details| details.name == name)

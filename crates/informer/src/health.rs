@@ -1,4 +1,5 @@
-//! The health of an informer.
+//! The health of an informer, which lists and watches Kubernetes objects: whether its objects are up to date, what
+//! failed last, and how many requests it has made.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -26,13 +27,13 @@ pub enum State {
 pub struct Health {
     /// What the informer does at the moment.
     pub state: State,
-    /// Whether the caller received a complete list once.
+    /// Whether the caller has received a complete list at least once, or was told that the resource does not exist.
     pub is_synced: bool,
     /// When the API server last confirmed that the known objects are current; at first, when the informer was created.
     pub alive_at: Instant,
     /// Whether the last failure was a missing permission.
     pub is_forbidden: bool,
-    /// The last failure, also if it is over.
+    /// The text of the last failure. It is kept after the informer has recovered.
     pub last_error: Option<Arc<str>>,
 }
 
@@ -58,17 +59,17 @@ pub struct Counts {
 }
 
 impl Counts {
-    /// Lists begun. All pages of a list count once.
+    /// Number of lists that were started. A list with several pages counts once.
     pub fn lists(&self) -> u64 {
         self.lists.load(Ordering::Relaxed)
     }
 
-    /// Watches begun, including those that the server refused.
+    /// Number of watches that were started, including those that the server refused.
     pub fn watches(&self) -> u64 {
         self.watches.load(Ordering::Relaxed)
     }
 
-    /// Failed lists and watches, and watches that ended without an event.
+    /// Number of failed lists and watches, including watches that ended early without an event.
     pub fn failures(&self) -> u64 {
         self.failures.load(Ordering::Relaxed)
     }

@@ -1,4 +1,5 @@
-//! The informer: runs the lists and watches that [`Schedule`] decides on, and reports to the caller and the log.
+//! The informer's loop: runs the list and watch requests that [`Schedule`] decides on, passes the changes to the
+//! caller, and reports its health and failures.
 
 use std::fmt;
 use std::pin::pin;
@@ -20,28 +21,30 @@ use crate::health::{Counts, Health, State};
 use crate::listing::{ANSWER_TIMEOUT, Listed, list_pages};
 use crate::schedule::{Next, Outcome, Progress, Schedule};
 
-/// The server ends a watch earlier. If it does not, the connection is dead.
+/// Client-side timeout of a watch. The server is asked to end the watch 10 s earlier, so if this expires the connection
+/// is dead.
 const WATCH_TIMEOUT: Duration = Duration::from_secs(WATCH_SECONDS as u64 + 10);
-/// Longest time without an event once a watch delivered a bookmark. The server sends one about every minute.
+/// Idle timeout of a watch, which applies once it has delivered a bookmark. The server sends one about every minute.
 const SILENCE_TIMEOUT: Duration = Duration::from_mins(2);
-/// A watch that lasts this long counts as working.
+/// A watch that stays open for this long counts as working, which resets the backoff.
 const STEADY_AFTER: Duration = Duration::from_secs(10);
-/// How long discovery must confirm that a listed resource is gone, because the caller may then delete all its objects.
+/// How long the discovery API must keep confirming that a resource that was listed before is gone, until
+/// [`Event::Absent`] is sent. The caller may then delete all its objects, so a brief outage must not count.
 const GONE_FOR: Duration = Duration::from_secs(30);
-/// When a persisting failure is logged again.
+/// Interval at which a persisting failure is logged again.
 const LOG_AGAIN: Duration = Duration::from_mins(10);
 
-/// A change of the collection. It stays valid until the next one.
+/// A change of the collection. The resulting state stays valid until the next event, even while requests fail.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Event<T> {
     /// An object was created or updated.
     Apply(T),
     /// An object was deleted, or the caller's `map` returned `None` for it.
     Delete(Key),
-    /// The complete list of objects.
+    /// The complete list of objects, which replaces all that were known before.
     Reset(Vec<T>),
-    /// The resource does not exist, as discovery confirms. Sent once; the next [`Event::Reset`] means that it exists
-    /// again.
+    /// The resource type does not exist, for example because its CRD is not installed, and the discovery API confirms
+    /// that. Sent once; the next [`Event::Reset`] means that it exists again.
     Absent,
 }
 
@@ -103,7 +106,8 @@ impl Informer {
     }
 }
 
-/// The last complete state that the caller knows.
+/// What the caller was last told about the collection as a whole: nothing yet, a complete list, or that the resource
+/// does not exist.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Known {
     Nothing,
@@ -111,11 +115,11 @@ enum Known {
     Absent,
 }
 
-/// The state that the log shows.
+/// What the log last said about the informer's state, to avoid repeating it.
 struct Logged {
-    /// When it was last logged.
+    /// When a state was last entered or logged.
     at: Instant,
-    /// Whether lists replace the watch.
+    /// Whether the fallback from watching to periodic lists has been logged since the last working watch.
     is_polling: bool,
 }
 
@@ -125,15 +129,15 @@ struct RunningInformer<M, E> {
     on_event: E,
     schedule: Schedule,
     known: Known,
-    /// The version up to which the caller knows all changes; empty if the server gives none.
+    /// The `resourceVersion` up to which the caller knows all changes; empty if the server gives none.
     version: String,
-    /// Since when discovery confirms that the resource is gone.
+    /// Since when the discovery API has been confirming that the resource does not exist.
     gone_since: Option<Instant>,
     logged: Logged,
 }
 
 impl<T: Send, M: FnMut(&Object<'_>) -> Option<T> + Send, E: FnMut(Event<T>) + Send> RunningInformer<M, E> {
-    /// Never ends.
+    /// Lists and watches forever.
     async fn run(mut self) {
         let mut next = Next::List;
         loop {
@@ -143,7 +147,7 @@ impl<T: Send, M: FnMut(&Object<'_>) -> Option<T> + Send, E: FnMut(Event<T>) + Se
             };
             let step = self.schedule.next_step(&outcome, !self.version.is_empty(), rand::random());
             self.record(&outcome);
-            // Zero while the server works.
+            // The pause is zero while lists and watches succeed.
             sleep(step.pause).await;
             next = step.next;
         }
@@ -165,7 +169,8 @@ impl<T: Send, M: FnMut(&Object<'_>) -> Option<T> + Send, E: FnMut(Event<T>) + Se
         }
     }
 
-    /// A 404 may also come from a proxy or a server that is not ready, so discovery decides.
+    /// Handles a 404 of a list. That status may also come from a proxy or from a server that is not ready, so the
+    /// discovery API is asked whether the resource really is gone.
     async fn not_found(&mut self, failure: Failure) -> Outcome {
         if self.known == Known::Absent {
             self.mark_alive();
@@ -210,7 +215,7 @@ impl<T: Send, M: FnMut(&Object<'_>) -> Option<T> + Send, E: FnMut(Event<T>) + Se
         };
         self.mark_alive();
         let (mut events, mut progress) = (pin!(events), Progress::Nothing);
-        // Not a pause: it only tells how long the watch has lasted.
+        // This timer delays nothing. It only signals that the watch has lasted long enough to count as working.
         let mut steady = pin!(sleep(STEADY_AFTER));
         let ends_at = Instant::now() + WATCH_TIMEOUT;
         let (mut dead_at, mut has_bookmarks) = (ends_at, false);
@@ -248,7 +253,8 @@ impl<T: Send, M: FnMut(&Object<'_>) -> Option<T> + Send, E: FnMut(Event<T>) + Se
         Outcome::WatchEnded(progress, failure)
     }
 
-    /// Passes an event to the caller. Returns whether it was about an object.
+    /// Passes a watch event to the caller, and records its version. Returns true for a change of an object, and false
+    /// for a bookmark.
     fn pass_on(&mut self, event: WatchEvent<Box<RawValue>>) -> Result<bool, Failure> {
         let (json, exists) = match event {
             WatchEvent::Added(json) | WatchEvent::Modified(json) => (json, true),
@@ -274,7 +280,7 @@ impl<T: Send, M: FnMut(&Object<'_>) -> Option<T> + Send, E: FnMut(Event<T>) + Se
         self.enter(State::Watching);
     }
 
-    /// The API server confirmed that the known objects are current.
+    /// Records that the API server has just confirmed that the known objects are current.
     fn mark_alive(&self) {
         self.informer.health.send_modify(|health| health.alive_at = Instant::now());
     }
@@ -302,7 +308,8 @@ impl<T: Send, M: FnMut(&Object<'_>) -> Option<T> + Send, E: FnMut(Event<T>) + Se
         }
     }
 
-    /// Updates the state, and logs it if it changed or persists.
+    /// Updates the state in [`Health`]. Logs the start and end of failures and of polling, and repeats a lasting
+    /// failure every [`LOG_AGAIN`].
     fn enter(&mut self, state: State) {
         let before = self.informer.health.borrow().state;
         let was_logged = state == before && (state != State::Failing || self.logged.at.elapsed() < LOG_AGAIN);

@@ -1,5 +1,5 @@
-//! Informs about collections of Kubernetes objects: first the list, then every change, whatever happens to the API
-//! server.
+//! Follows collections of Kubernetes objects: reports first the complete list and then every change, and recovers from
+//! failures of the API server.
 //!
 //! An [`Informer`] requests lists and watches of a [`Collection`] and passes each [`Event`] to the caller. It keeps no
 //! cache. The pure module `schedule` decides about the next request and the pause before it. [`Health`] can be read at
@@ -9,7 +9,7 @@
 //!
 //! - reopens a watch that ended without a pause, so that a server that ends watches at once gets thousands of
 //!   requests a second;
-//! - takes the beginning of each list for a success, which resets its own backoff;
+//! - counts the start of each list as a success, which resets its own backoff;
 //! - hangs if a list or watch is never answered;
 //! - does not fall back to lists if watching is forbidden.
 //!

@@ -11,7 +11,7 @@ use tokio::time::timeout;
 use crate::collection::{Collection, Object};
 use crate::failure::{Failure, FailureKind};
 
-/// Limit for each response: a page of a list, discovery, the head of a watch.
+/// Timeout of each response: a page of a list, a discovery request, or the response headers of a watch.
 pub(crate) const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// One page of a list, borrowed from the response.
@@ -19,7 +19,8 @@ pub(crate) const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 struct Page<'a> {
     #[serde(default)]
     metadata: PageMeta,
-    /// `None` only without the key. Go writes `null` for a list without objects.
+    /// The objects. `None` only if the key `items` is missing: `null`, which Go writes for an empty list, counts as no
+    /// objects.
     #[serde(borrow, default, deserialize_with = "null_as_empty")]
     items: Option<Vec<&'a RawValue>>,
 }
@@ -33,6 +34,7 @@ fn null_as_empty<'de: 'a, 'a, D: Deserializer<'de>>(items: D) -> Result<Option<V
 struct PageMeta {
     #[serde(default)]
     resource_version: String,
+    /// The token for the next page; empty on the last page.
     #[serde(default, rename = "continue")]
     next: String,
 }
@@ -51,7 +53,8 @@ pub struct ListError {
     reason: String,
 }
 
-/// Lists all objects once, for decisions that need a fresh list.
+/// Lists all objects once, without a watch, for decisions that need fresh data. Objects for which `map` returns `None`
+/// are left out.
 pub async fn list<T>(
     client: &Client,
     collection: &Collection,
@@ -62,7 +65,8 @@ pub async fn list<T>(
     listed.map(|listed| listed.objects).map_err(failed)
 }
 
-/// Only one page is in memory at a time.
+/// Requests all pages of a list, and converts their objects with `map`. Only one page of raw JSON is in memory at a
+/// time.
 pub(crate) async fn list_pages<T>(
     client: &Client,
     collection: &Collection,

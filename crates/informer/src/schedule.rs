@@ -1,11 +1,12 @@
-//! Decides about the next list or watch and the pause before it. Pure: the random part of a pause is an input.
+//! Decides whether an informer lists or watches next, and how long it pauses before. It does no I/O, and gets the
+//! jitter of a pause as an input.
 //!
-//! - Consecutive failures double the pause. A watch that delivers an event, or that lasts, resets it.
-//! - Lists cost the API server far more than watches, so they have a backoff of their own. Only a watch that lasts
-//!   resets it: a watch that breaks after each event would not.
-//! - After an expired version the first list follows at once.
-//! - If watching is forbidden, regular lists replace it. An API server that has just started may forbid everything for
-//!   a moment, so watching is tried again after the first of these lists, and later only seldom.
+//! - Consecutive failures double the pause. A watch that delivers an event, or that stays open for a while, resets it.
+//! - Lists cost the API server far more than watches, so they have a backoff of their own. A watch resets that only by
+//!   staying open, so that one that breaks after each event does not cause a flood of lists.
+//! - When the `resourceVersion` has expired, the first list follows without a pause.
+//! - If watching is forbidden, the informer polls with periodic lists instead. An API server that has just started may
+//!   forbid everything for a moment, so watching is tried again after the first poll, and later only seldom.
 
 use std::time::Duration;
 
@@ -13,11 +14,12 @@ use runtime::Backoff;
 
 use crate::failure::{Failure, FailureKind};
 
-/// Pauses after failures. A random part of every pause, up to half, is left out.
+/// Exponential backoff after failures. Jitter shortens every pause of this module by up to half.
 const BACKOFF: Backoff = Backoff { first: Duration::from_secs(1), longest: Duration::from_mins(1) };
 /// Pause between two lists if watching is forbidden.
 pub(crate) const POLL_PAUSE: Duration = Duration::from_mins(1);
-/// Number of such lists before watching is tried again. Only one after the first refusal.
+/// Number of polling lists before a forbidden watch is tried again. After the first refusal, it is tried again after
+/// just one.
 pub(crate) const POLLS: u32 = 12;
 /// Pause between two lists if the resource does not exist.
 pub(crate) const ABSENT_PAUSE: Duration = Duration::from_secs(30);
@@ -25,11 +27,11 @@ pub(crate) const ABSENT_PAUSE: Duration = Duration::from_secs(30);
 /// How far a watch got.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Progress {
-    /// Ended without an event.
+    /// The watch has delivered no change of an object, and has not been open for long.
     Nothing,
-    /// Delivered an event and ended soon after.
+    /// The watch has delivered a change, but has not been open for long.
     Delivered,
-    /// Lasted long enough to count as working.
+    /// The watch has stayed open long enough to count as working.
     Steady,
 }
 
@@ -44,7 +46,7 @@ pub(crate) enum Outcome {
     Absent,
     /// The watch could not be opened.
     WatchRefused(Failure),
-    /// Without [`Failure`] the server ended the watch normally.
+    /// An open watch has ended. Without a [`Failure`], the server ended it normally.
     WatchEnded(Progress, Option<Failure>),
 }
 
@@ -74,26 +76,26 @@ pub(crate) struct Step {
     pub(crate) next: Next,
 }
 
-/// The history of one informer.
+/// The backoff and polling state of one informer.
 #[derive(Debug, Default)]
 pub(crate) struct Schedule {
     /// Consecutive failures, which determine the pause.
     failures: u32,
-    /// Lists since the last steady watch.
+    /// Number of repeated lists since the last steady watch, which determines the backoff of lists.
     relists: u32,
-    /// Lists until watching is tried again; 0 unless watching is forbidden.
+    /// Number of lists left until watching is tried again; 0 unless watching is forbidden.
     polls_left: u32,
     /// Whether watching was forbidden since the last watch that worked.
     was_forbidden: bool,
 }
 
 impl Schedule {
-    /// Whether the last attempt failed.
+    /// Whether a request has failed, and nothing has reset the backoff since.
     pub(crate) fn is_failing(&self) -> bool {
         self.failures > 0
     }
 
-    /// Whether lists replace a forbidden watch.
+    /// Whether the informer polls with periodic lists, because watching is forbidden.
     pub(crate) fn is_polling(&self) -> bool {
         self.polls_left > 0
     }
@@ -112,7 +114,8 @@ impl Schedule {
         (self.failures, self.relists) = (0, 0);
     }
 
-    /// `can_resume`: there is a version to watch from. `fraction`: a random number from 0 to 1.
+    /// Records `outcome`, and returns the next request with its pause. `can_resume` says whether there is a
+    /// `resourceVersion` to watch from. `fraction` is the jitter, a random number from 0 to 1.
     pub(crate) fn next_step(&mut self, outcome: &Outcome, can_resume: bool, fraction: f64) -> Step {
         let (pause, next) = match outcome {
             Outcome::Listed => self.after_list(),
@@ -151,7 +154,8 @@ impl Schedule {
         if progress == Progress::Nothing && !self.may_list_at_once(failure) {
             self.failures += 1;
         }
-        // After any other failure the version may be the cause.
+        // Resume from the same `resourceVersion` only after overload or a lost response. Any other failure may be
+        // caused by that version, so it needs a new list.
         let is_version_valid = matches!(failure.kind, FailureKind::Overloaded { .. } | FailureKind::NoResponse);
         if is_version_valid && can_resume {
             (requested_pause(failure).max(backoff(self.failures)), Next::Watch)
@@ -190,7 +194,8 @@ fn backoff(count: u32) -> Duration {
     BACKOFF.after(count.max(1))
 }
 
-/// Twice the pause that the server asks for, because up to half of it may be left out.
+/// Twice the delay that an overloaded server asks for, because jitter may halve it, but at most the longest backoff.
+/// Zero for other failures.
 fn requested_pause(failure: &Failure) -> Duration {
     match failure.kind {
         FailureKind::Overloaded { retry_after } => retry_after.saturating_mul(2).min(BACKOFF.longest),

@@ -1,4 +1,6 @@
-//! The body of a request, which is read within the limits when a handler asks for it.
+//! Reads a request's body when its handler asks for it, within the limits on size and time.
+//!
+//! Before a body is read, its size is *reserved* in the server's memory budget for all request bodies.
 
 use std::error::Error as _;
 use std::iter::successors;
@@ -20,7 +22,8 @@ use crate::phase::Phase;
 use crate::reply::text;
 use crate::{Counters, Limits};
 
-/// How long the rest of a refused body is read and discarded, up to the size of an allowed one.
+/// Maximum time spent on reading and discarding the rest of a refused body. No more than the size limit of a body is
+/// discarded.
 const DISCARD_TIME: Duration = Duration::from_secs(1);
 
 pub(crate) struct Reader {
@@ -29,12 +32,13 @@ pub(crate) struct Reader {
     pub budget: Budget,
     pub counters: Counters,
     pub connection: Connection,
+    /// The request's deadline. Waiting for the budget and for the body ends by then.
     pub decide_by: Instant,
-    /// The reserved bytes of the body. The answer keeps them until it is sent.
+    /// Set to the body's reservation once it has one. The response holds that reservation until it has been sent.
     pub reservation: Arc<OnceLock<Arc<Reservation>>>,
 }
 
-/// A request body. Its bytes count against the limit until the body is dropped and the answer is sent.
+/// A request body in memory. Its bytes stay reserved until it is dropped and the response has been sent.
 struct Received {
     bytes: BytesMut,
     _reservation: Arc<Reservation>,
@@ -52,10 +56,11 @@ pub enum BodyError {
     /// The body exceeds the limit.
     #[error("body exceeds {limit} bytes")]
     TooLarge {
-        /// Most bytes that a body may have.
+        /// Maximum size of a body, in bytes.
         limit: usize,
     },
-    /// Other bodies use all bytes that this address may reserve.
+    /// The body's size could not be reserved in time, because other requests use the memory budget of the server or of
+    /// this client address.
     #[error("too many requests under way, try again")]
     NoRoom,
     /// The body did not arrive in time.
@@ -78,7 +83,8 @@ impl IntoResponse for BodyError {
     }
 }
 
-/// Reads the body of a request when there is room for it. axum's extractors would hide why that failed.
+/// Reads the whole body of a request, waiting for the memory budget if necessary. Use it instead of axum's extractors,
+/// which would hide the [`BodyError`].
 pub async fn read_body(body: Body) -> Result<Bytes, BodyError> {
     // Each layer of axum wraps the error again.
     let reason = |error: axum::Error| {
@@ -89,7 +95,8 @@ pub async fn read_body(body: Body) -> Result<Bytes, BodyError> {
 }
 
 impl Reader {
-    /// A body of one frame, which the limits apply to however a handler reads it.
+    /// Wraps `body` so that the limits apply however a handler reads it. When it is first polled, the wrapper reads the
+    /// whole body and yields it as one frame.
     pub fn limit(self, mut body: Incoming) -> Body {
         Body::from_stream(futures::stream::once(async move {
             let read = self.read(&mut body).await;

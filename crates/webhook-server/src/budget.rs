@@ -1,7 +1,7 @@
-//! Limits the bytes of all request bodies in memory.
+//! The memory budget for request bodies: limits the total bytes of all bodies that a server holds.
 //!
-//! One address gets at most half of them. A body that finds no room waits for a short time. Then connections of
-//! addresses that hold more bytes are closed for it, so a few slow clients cannot keep others out.
+//! One client address gets at most half of the budget. A body that does not fit waits for a short time. Then
+//! connections of addresses that hold more bytes are closed to make room, so a few slow clients cannot keep others out.
 
 use std::net::IpAddr;
 use std::pin::pin;
@@ -14,11 +14,11 @@ use tokio::sync::Notify;
 use tokio::task::AbortHandle;
 use tokio::time::timeout;
 
-/// How long a body waits for room before connections are closed for it. Normal requests are answered within
-/// milliseconds.
+/// How long a body waits for free bytes before other connections are closed to make room for it. Normal requests
+/// release their bytes within milliseconds.
 const MAKE_ROOM_AFTER: Duration = Duration::from_millis(250);
 
-/// The byte limit of a server. Clones share it.
+/// The memory budget of one server. Clones share it.
 #[derive(Debug, Clone)]
 pub struct Budget {
     total: usize,
@@ -45,14 +45,14 @@ impl Drop for Release {
 }
 
 impl Budget {
-    /// `displaced` counts connections that are closed to make room.
+    /// Creates a budget of `total` bytes. `displaced` counts the connections that are closed to make room.
     pub fn new(total: usize, displaced: Counter) -> Self {
         let bodies = Limiter::new(Bounds { total, per_address: total / 2 });
         Self { total, bodies, released: Arc::default(), displaced }
     }
 
-    /// Waits until `address` can reserve this number of bytes. `connection` is closed if an address with fewer bytes
-    /// needs them. Cancel-safe.
+    /// Waits until `address` can reserve `bytes`. `connection` is the task that holds the reservation; it is aborted if
+    /// an address that holds fewer bytes needs the room. Cancel-safe.
     pub async fn reserve(&self, address: IpAddr, bytes: usize, connection: Option<AbortHandle>) -> Reservation {
         let room = self.after_releases(|| (self.bodies.held() + bytes <= self.total).then_some(()));
         let _in_time = timeout(MAKE_ROOM_AFTER, room).await;
@@ -67,7 +67,7 @@ impl Budget {
     async fn after_releases<T>(&self, attempt: impl Fn() -> Option<T>) -> T {
         loop {
             let mut released = pin!(self.released.notified());
-            // From here on every release is noticed, also one before the wait.
+            // Register before the attempt, so that a release between the attempt and the wait is not missed.
             released.as_mut().enable();
             if let Some(done) = attempt() {
                 return done;

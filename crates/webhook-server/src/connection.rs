@@ -1,4 +1,5 @@
-//! Tracks what each connection is doing, and which task serves it.
+//! Tracks the phase of each HTTP connection and the task that serves it, so that the server can close connections that
+//! time out or must make room for new ones.
 
 use std::sync::{Arc, OnceLock};
 
@@ -30,7 +31,7 @@ impl Connection {
         Self { shared: Arc::new(Shared { permit, counters, task: OnceLock::new() }) }
     }
 
-    /// `task` is aborted when the connection must be closed.
+    /// Registers the task that serves this connection. It is aborted when the connection must be closed.
     pub fn served_by(&self, task: AbortHandle) {
         self.shared.permit.set_handle(task.clone());
         let _set_once = self.shared.task.set(task);
@@ -49,14 +50,14 @@ impl Connection {
         matches!(self.shared.permit.activity(), Some((Phase::Idle, _)))
     }
 
-    /// The headers of a request were read. Returns when its first byte arrived.
+    /// Records that the headers of a request have been read. Returns when the request's first byte arrived.
     pub fn head_read(&self) -> Instant {
         let began = self.shared.permit.activity().map_or_else(Instant::now, |(_, since)| since);
         self.enter(Phase::Body);
         began
     }
 
-    /// The client sent `bytes`. If the connection was idle, a request begins.
+    /// Records that the client sent `bytes`. On an idle connection they begin a new request.
     pub fn received(&self, bytes: &[u8]) {
         if !bytes.is_empty() && self.is_idle() {
             self.enter(Phase::Head);

@@ -1,4 +1,4 @@
-//! Metrics of a server.
+//! Prometheus metrics of a webhook server: its connections and requests, and how often each limit was hit.
 
 use std::sync::atomic::AtomicI64;
 
@@ -6,7 +6,7 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 
-/// Clones share the counters.
+/// The metrics of one server. Clones share them.
 #[derive(Debug, Clone, Default)]
 pub struct Counters {
     /// Open connections, including those in their TLS handshake.
@@ -17,13 +17,13 @@ pub struct Counters {
     pub requests: Counter,
     /// New connections that were closed because all others were busy.
     pub refused: Counter,
-    /// Connections that were closed to make room for new ones.
+    /// Connections that were closed to make room for a new connection, or for another client's request body.
     pub displaced: Counter,
     /// Connections that were closed because their client was too slow.
     pub overdue: Counter,
     /// Requests whose body exceeded the limit.
     pub too_large: Counter,
-    /// Requests whose body found no room in time.
+    /// Requests that were refused because their body did not fit into the memory budget for all bodies in time.
     pub no_room: Counter,
     /// Requests that the handler did not answer in time.
     pub late: Counter,

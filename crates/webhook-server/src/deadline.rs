@@ -1,30 +1,31 @@
-//! When a request must be answered.
+//! Computes by when a webhook request must be answered.
 //!
-//! The API server sends its time limit as `?timeout=`. The limit starts before it connects, so the answer must come
-//! earlier by a margin. Without `?timeout=`, which is missing for conversions, a default applies.
+//! The Kubernetes API server sends its timeout as `?timeout=`. That timeout starts before it connects, so the response
+//! must come earlier by a margin. Without `?timeout=`, as in requests to conversion webhooks, a default applies.
 
 use std::time::Duration;
 
 use literals::duration::GoDuration;
 use tokio::time::Instant;
 
-/// Longest limit that the API server allows for webhooks. Also the default.
+/// The longest timeout that the API server allows for webhooks. It is also the default for requests without one.
 const MAX_LIMIT: Duration = Duration::from_secs(30);
-/// The margin is this part of the limit, between these bounds.
+/// The margin is the timeout divided by this, clamped between [`MIN_MARGIN`] and [`MAX_MARGIN`].
 const MARGIN_PART: u32 = 10;
 const MIN_MARGIN: Duration = Duration::from_millis(100);
 const MAX_MARGIN: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Deadline {
-    /// The handler must answer before this time.
+    /// The handler should answer by this time, which is one margin before the API server's timeout. Reading the body
+    /// stops then.
     pub decide_by: Instant,
-    /// The server answers instead at this time, half a margin later.
+    /// At this time, half a margin later, the server drops the handler and answers 504 itself.
     pub cut_off: Instant,
 }
 
 impl Deadline {
-    /// `query`: query string of the request. `start`: when the request began.
+    /// The deadline of a request that began at `start` and has the query string `query`.
     pub fn of(query: Option<&str>, start: Instant) -> Self {
         let given = query.into_iter().flat_map(|query| query.split('&')).find_map(|pair| pair.strip_prefix("timeout="));
         let given = given.and_then(|text| text.parse::<GoDuration>().ok()).and_then(GoDuration::to_std);

@@ -1,9 +1,9 @@
-//! Graceful shutdown: the server continues until the API server uses other replicas.
+//! Graceful shutdown: a webhook server keeps serving until the Kubernetes API server has moved to other replicas.
 //!
 //! The API server sends requests to an endpoint until its removal has reached every node, and afterwards on open
 //! connections. So a server that stops keeps running for some time, and answers with `Connection: close`, which moves
-//! clients without losing requests. It stops after a quiet period, or at the latest after [`MAX_TIME`]. The API server
-//! may still have connections that it has not used meanwhile, which [`close_idle`] ends.
+//! clients without losing requests. It stops after a period without requests, or at the latest after [`MAX_TIME`]. The
+//! API server may still have connections that it has not used meanwhile, which [`close_idle`] ends.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -13,15 +13,16 @@ use parking_lot::Mutex;
 use tokio::io::{self, AsyncRead, AsyncWrite, AsyncWriteExt as _};
 use tokio::time::{Instant, sleep, timeout};
 
-/// Shortest time to continue. Endpoints are usually updated within a second.
+/// Minimum time to keep serving after the shutdown has begun. Endpoints are usually updated within a second.
 const MIN_TIME: Duration = Duration::from_secs(5);
-/// After this long without a request, no client uses this replica any more.
+/// After this long without a request, clients are assumed to have moved to other replicas.
 const QUIET_PERIOD: Duration = Duration::from_secs(2);
-/// Longest time to continue. Together with the drain that follows, it is below the 30 s after which Kubernetes kills a
-/// pod.
+/// Maximum time to keep serving after the shutdown has begun. Together with the time that running requests then get, it
+/// is below the 30 s after which Kubernetes kills a pod.
 const MAX_TIME: Duration = Duration::from_secs(15);
 /// Time for a client to close its side of an idle connection.
 const LINGER: Duration = Duration::from_secs(2);
+/// The response that [`close_idle`] sends, which makes the API server retry its request.
 const RETRY: &[u8] =
     b"HTTP/1.1 503 Service Unavailable\r\nretry-after: 0\r\nconnection: close\r\ncontent-length: 0\r\n\r\n";
 
@@ -48,7 +49,7 @@ impl GracefulShutdown {
         *self.inner.last_request.lock() = Instant::now();
     }
 
-    /// Whether answers have `Connection: close`.
+    /// Whether the shutdown has begun, so that responses must have `Connection: close`.
     pub(crate) fn has_begun(&self) -> bool {
         self.inner.has_begun.load(Ordering::Relaxed)
     }
@@ -68,15 +69,16 @@ impl GracefulShutdown {
     }
 }
 
-/// Closes an idle connection, on which a request may already be on its way.
+/// Closes an idle connection after sending a 503 with `Retry-After`, because a request may already be in flight on it.
 ///
-/// The API server does not repeat a request whose connection just ends, but it does after `Retry-After`. If it has sent
-/// none, it logs the unsolicited answer and drops the connection.
+/// The API server does not retry a request whose connection just ends, but it does after `Retry-After`. If it had sent
+/// no request, it logs the unsolicited response and drops the connection.
 pub(crate) async fn close_idle(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> io::Result<()> {
     let closed = async {
         stream.write_all(RETRY).await?;
         stream.shutdown().await?;
-        // A closed socket would answer the request with a reset, which the client may notice first.
+        // Keep reading until the client closes. A closed socket would answer a request with a TCP reset, which the
+        // client may see before the 503.
         io::copy(&mut stream, &mut io::sink()).await.map(drop)
     };
     timeout(LINGER, closed).await?

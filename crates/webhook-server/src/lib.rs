@@ -1,17 +1,18 @@
 //! Serves an [`axum::Router`] over HTTPS: the webhooks that the API server calls, and sentry's OIDC discovery.
 //!
-//! Every pod can reach its port. So each client address is limited, and requests from other addresses are still
-//! answered in bounded time:
+//! Every pod can reach the server's port. So what one client address can use is limited, and requests from other
+//! addresses are still answered in bounded time:
 //!
-//! | what | limit | at the limit |
-//! |---|---|---|
-//! | connections, in total and of one address | [`Limits::connections`], [`Limits::per_address`] | of the address with most connections, the one that has waited longest for its client is closed; busy ones stay open |
-//! | time that a client needs | [`Limits::handshake`], [`Limits::head`], [`Limits::body_arrives`], [`Limits::write`], [`Limits::idle`] | the connection is closed |
-//! | a request body | [`Limits::body`] | status 413 |
-//! | all request bodies | [`Limits::bodies`], half of it for one address | connections of an address with more bytes are closed; otherwise the body waits, and gets status 503 after too long |
-//! | time for the answer | `?timeout=` of the API server, minus a margin | status 504 |
+//! - Connections are limited by [`Limits::connections`] and [`Limits::per_address`]. To make room for a new one, the
+//!   address with the most connections loses the one that has waited longest for its client. Busy ones stay open.
+//! - A connection is closed if its client exceeds one of the timeouts [`Limits::handshake`], [`Limits::head`],
+//!   [`Limits::body_arrives`], [`Limits::write`] and [`Limits::idle`].
+//! - A request body above [`Limits::body`] gets status 413.
+//! - All bodies share [`Limits::bodies`] bytes, of which one address gets half. To make room, connections of an address
+//!   that holds more bytes are closed. If there is none, the body waits, and gets status 503 at its timeout.
+//! - A request gets status 504 if it is not answered within the API server's `?timeout=`, minus a margin.
 //!
-//! Only HTTP/1.1, because the API server offers no other protocol to a webhook that is a Service.
+//! It speaks only HTTP/1.1, because the API server offers no other protocol to a webhook that is a Service.
 //!
 //! ```
 //! use axum::{Router, body::Body, routing::post};

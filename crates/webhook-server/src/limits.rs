@@ -1,34 +1,37 @@
-//! How much clients may use, and how long they may take.
+//! The limits of a webhook server: connections, memory for request bodies, and timeouts for slow clients.
 
 use std::time::Duration;
 
-/// Limits of a server. Only the sizes of bodies depend on the webhook.
+/// Limits of a server. All webhooks use the same ones, except for the sizes of request bodies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
-    /// Open connections. The API server opens one for each concurrent call. Each takes about 30 KiB.
+    /// Maximum number of open connections. The API server opens one for each concurrent call, and each needs about
+    /// 30 KiB.
     pub connections: usize,
-    /// Open connections of one address. An API server makes at most 600 concurrent calls by default.
+    /// Maximum number of open connections from one IP address. An API server makes at most 600 concurrent calls by
+    /// default.
     pub per_address: usize,
-    /// Time for a TLS handshake, which normally takes milliseconds.
+    /// Timeout of a TLS handshake, which normally takes milliseconds.
     pub handshake: Duration,
-    /// Time for the headers of a request, from its first byte.
+    /// Timeout for receiving the headers of a request, from its first byte.
     pub head: Duration,
-    /// Time for a request body, including the wait for room.
+    /// Timeout for receiving a request body, including any wait until it fits into [`Limits::bodies`].
     pub body_arrives: Duration,
-    /// Time for the client to read an answer.
+    /// Timeout for the client to read a response.
     pub write: Duration,
-    /// Time until the next request on a connection. Must exceed the 90 s for which the API server keeps connections: it
-    /// cannot repeat a request that arrives on a closed one.
+    /// Idle timeout of a connection between requests. Must exceed the 90 s for which the API server keeps idle
+    /// connections, because it does not retry a request that it has sent on a closed one.
     pub idle: Duration,
-    /// Bytes of one request body.
+    /// Maximum size of one request body, in bytes.
     pub body: usize,
-    /// Bytes of all request bodies, at least twice [`Limits::body`]. An answer counts as much as its request until it
-    /// is sent, so both take about twice this at most.
+    /// Maximum total size of all request bodies in memory, in bytes. Must be at least twice [`Limits::body`], because
+    /// one address gets only half. A request's bytes stay counted until its response is sent, so requests and responses
+    /// together need at most about twice this much memory.
     pub bodies: usize,
 }
 
 impl Limits {
-    /// The usual limits. `body` and `bodies` are in bytes.
+    /// The default limits, with the maximum size of one request body and of all together, in bytes.
     pub const fn new(body: usize, bodies: usize) -> Self {
         Self {
             connections: 1024,

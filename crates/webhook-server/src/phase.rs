@@ -1,7 +1,7 @@
-//! What a connection is doing, and how long its client may take for that.
+//! The phases of an HTTP connection, with the timeout of each.
 //!
-//! If the server is full, a connection that waits for its client is closed for a new one. A connection whose request is
-//! being answered stays open, because its client may be the API server.
+//! If the server is at its connection limit, a connection that is waiting for its client may be closed to make room for
+//! a new one. A connection whose handler is running stays open, because its client may be the Kubernetes API server.
 
 use std::time::Duration;
 
@@ -11,14 +11,15 @@ use crate::Limits;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Phase {
-    /// [`Displaceable::ForFairness`] while the server works on it, [`Displaceable::Always`] while it waits for the
-    /// client.
+    /// The TLS handshake. The value says which new connections may replace this one. It is [`Displaceable::Always`]
+    /// while the server waits for the client. While the server is working, it is [`Displaceable::ForFairness`], which
+    /// allows only those from an address with fewer connections.
     Handshake(Displaceable),
     /// Waits for the next request.
     Idle,
     /// Reads the headers, after their first byte has arrived.
     Head,
-    /// Reads the body, or waits for room for it.
+    /// Reads the request body, or waits until the body fits into the server's memory budget.
     Body,
     /// The handler prepares the answer.
     Work,
@@ -39,13 +40,14 @@ impl Activity for Phase {
 }
 
 impl Limits {
-    /// Time limit of `phase`; `None` while the client waits for the server, which has its own deadlines.
+    /// The timeout of `phase`. `None` while the client is waiting for the server, which has its own deadlines.
     pub(crate) fn of(&self, phase: Phase) -> Option<Duration> {
         Some(match phase {
             Phase::Handshake(Displaceable::Always) => self.handshake,
             Phase::Idle => self.idle,
             Phase::Head => self.head,
-            // The body's reader answers at `body_arrives`. The rest is for clients that do not read this answer.
+            // The body's reader sends an error response after `body_arrives`. The added `write` is for clients that do
+            // not read that response either.
             Phase::Body => self.body_arrives + self.write,
             Phase::Write => self.write,
             Phase::Handshake(_) | Phase::Work => return None,

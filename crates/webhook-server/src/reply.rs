@@ -1,4 +1,4 @@
-//! Sends answers.
+//! Plain text responses, and the response body that keeps a request counted as in flight until it has been sent.
 
 use std::convert::Infallible;
 use std::pin::Pin;
@@ -15,8 +15,8 @@ use crate::budget::Reservation;
 use crate::connection::Connection;
 use crate::phase::Phase;
 
-/// Largest part of an answer that is passed to the connection at once. The rest counts against the byte limit until the
-/// client has read so far.
+/// Maximum size of the chunks in which a response is passed to the connection, in bytes. The request's share of the
+/// memory budget thus stays reserved until a slow client has read nearly all of the response.
 const CHUNK: usize = 64 << 10;
 
 /// Creates a response with a plain text.
@@ -24,12 +24,12 @@ pub fn text(status: StatusCode, text: &str) -> Response {
     (status, format!("{text}\n")).into_response()
 }
 
-/// The fallback of a router, with Go's text.
+/// A fallback handler for a router. It answers 404 with the same text as Go's `net/http`.
 pub async fn not_found() -> Response {
     text(StatusCode::NOT_FOUND, "404 page not found")
 }
 
-/// A request that is not answered yet. Dropping this ends it, and the connection is idle again.
+/// Guard for a request in flight. Dropping it ends the request and marks the connection as idle again.
 pub struct RunningRequest {
     connection: Connection,
     counters: Counters,
@@ -50,7 +50,8 @@ impl Drop for RunningRequest {
     }
 }
 
-/// The body of an answer.
+/// The body of a response. Until it is dropped, its request counts as in flight and keeps its share of the memory
+/// budget.
 pub struct ResponseBody {
     rest: Bytes,
     _reservation: Option<Arc<Reservation>>,

@@ -1,4 +1,5 @@
-//! Accepts connections, serves requests, and closes slow connections.
+//! The server's accept loop and connection tasks: they serve HTTP requests within the [`Limits`], and close connections
+//! whose clients are too slow.
 //!
 //! One task accepts connections. Each connection has its own task.
 
@@ -37,15 +38,15 @@ use crate::phase::Phase;
 use crate::reply::{ResponseBody, RunningRequest, text};
 use crate::{Counters, GracefulShutdown, Limits};
 
-/// How often slow connections are searched for.
+/// Interval of the check for connections that have exceeded a timeout.
 const SWEEP: Duration = Duration::from_secs(1);
-/// Buffer size of a connection. The API server's headers take less than 2 KiB.
+/// Maximum buffer size of a connection, in bytes. The API server's request headers need less than 2 KiB.
 const BUFFER: usize = 16 << 10;
 /// Time for running requests to finish after the server has stopped.
 const DRAIN: Duration = Duration::from_secs(5);
 
-/// A server for a router. Its handlers can extract `ConnectInfo<IpAddr>`, the address of the client. They are dropped at
-/// the deadline, or when the client closes the connection.
+/// Serves an axum router. Handlers can extract the client's address as `ConnectInfo<IpAddr>`. A handler's future is
+/// dropped at the request's deadline, or when the client closes the connection.
 pub struct Server {
     shared: Arc<Shared>,
 }
@@ -114,7 +115,8 @@ impl Server {
     ) {
         let Shared { connections, counters, .. } = &*self.shared;
         let address = accepted.address();
-        // Clients of a full address that return at once would otherwise replace each other as fast as they can.
+        // Delay the handshake if this address is at its connection limit. Otherwise its clients, if they reconnect at
+        // once, would evict each other in a tight loop.
         let delay = connections.is_at_limit(address).then(refusal_delay);
         let activity = Phase::Handshake(if delay.is_some() { Displaceable::ForFairness } else { Displaceable::Always });
         let (permit, displaced) = connections.admit(Newcomer { address, amount: 1, activity });
@@ -139,7 +141,8 @@ impl Server {
     }
 }
 
-/// Connections that were closed to make room, or because they were slow, are not errors.
+/// Logs a connection task that panicked. A task that was aborted, to make room or because its client was slow, is not
+/// an error.
 fn log_panic(ended: Result<(), JoinError>) {
     if let Err(error) = ended
         && error.is_panic()
@@ -152,7 +155,8 @@ struct Client {
     shared: Arc<Shared>,
     address: IpAddr,
     connection: Connection,
-    /// An answer had `Connection: close`, so no request follows. Its end may not be sent yet.
+    /// Whether a response had `Connection: close`, so that no further request follows. The end of that response may not
+    /// have been sent yet.
     is_closing: AtomicBool,
 }
 
@@ -167,7 +171,8 @@ impl Client {
         // Boxed, because otherwise the connection would keep the handshake's 11 KiB until it is closed.
         let Some(Some(mut stream)) = drain.run_until_cancelled(Box::pin(handshake)).await else { return };
         self.connection.enter(Phase::Idle);
-        // The API server's time limit includes the handshake, so the first request is older by that time.
+        // The API server's timeout includes the TLS handshake, so the first request's deadline is moved earlier by that
+        // time.
         let handshake_time = Mutex::new(connected_at.elapsed());
         let connection = self.connection.clone();
         let io = TokioIo::new(InspectReader::new(&mut stream, move |bytes: &[u8]| connection.received(bytes)));
@@ -195,7 +200,8 @@ impl Client {
         }
     }
 
-    /// Whether the client keeps this connection for its next request, because no answer has told it otherwise.
+    /// Whether a graceful shutdown has begun, but this idle connection never got a response with `Connection: close`.
+    /// Its client may thus still send a request on it.
     fn has_missed_the_shutdown(&self) -> bool {
         self.shared.shutdown.has_begun() && self.connection.is_idle() && !self.is_closing.load(Ordering::Relaxed)
     }

@@ -1,7 +1,8 @@
-//! Runs work that may be left out, such as advice, so that it delays no other request.
+//! Runs optional work, such as computing warnings about a resource, so that it does not delay other requests. Work is
+//! skipped if too much is waiting.
 //!
-//! One piece runs at a time, on another thread than those that serve. A rest follows each, because a container with a
-//! CPU limit is stopped as a whole when one of its threads has used up its time.
+//! One job runs at a time, on a blocking thread instead of one that serves requests. A pause follows each job, because
+//! a container with a CPU limit is throttled as a whole when any of its threads has used up the quota.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -10,19 +11,23 @@ use tokio::sync::{Mutex, Semaphore, oneshot};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
-/// How long work waits for its turn. Helm applies several objects at once.
+/// How long a job waits for earlier ones before it is skipped. Some waiting is normal, because Helm applies several
+/// objects at once.
 const QUEUE_TIMEOUT: Duration = Duration::from_millis(500);
-/// The rest is this many times as long as the work.
+/// Length of the pause after a job, as a multiple of the job's duration.
 const REST: u32 = 3;
-/// Bytes of all requests that wait or run. They take the room of other bodies meanwhile.
+/// Maximum total size of the requests whose jobs are waiting or running, in bytes. Meanwhile their bodies occupy the
+/// memory budget that all requests share.
 const ROOM: usize = 2 << 20;
-/// A smaller request counts as this, because it holds a connection.
+/// Minimum bytes that a request counts against [`ROOM`], because even a small one holds a connection.
 const SMALLEST: usize = 32 << 10;
 
-/// At most a quarter of one core.
+/// Runs optional jobs one at a time, with pauses that limit short jobs to a quarter of one core.
 #[derive(Debug)]
 pub struct SpareTime {
+    /// One permit for each byte of [`ROOM`].
     room: Semaphore,
+    /// Held during a job and the pause after it.
     turn: Arc<Mutex<()>>,
 }
 
@@ -33,7 +38,8 @@ impl Default for SpareTime {
 }
 
 impl SpareTime {
-    /// `None` if other work leaves no time for this. `bytes`: the size of its request.
+    /// Runs `work` and returns its result. Returns `None` if it was skipped because too much other work is waiting or
+    /// running. `bytes` is the size of the request that it belongs to.
     pub async fn run<T: Send + 'static>(&self, bytes: usize, work: impl FnOnce() -> T + Send + 'static) -> Option<T> {
         let _room = self.room.try_acquire_many(u32::try_from(bytes.max(SMALLEST)).ok()?).ok()?;
         let turn = timeout(QUEUE_TIMEOUT, Arc::clone(&self.turn).lock_owned()).await.ok()?;
@@ -41,7 +47,8 @@ impl SpareTime {
         spawn_blocking(move || {
             let began = Instant::now();
             drop(done.send(work()));
-            // Longer work has mostly waited for a processor, and the next piece should still get its turn.
+            // Cap the pause: a job that took longer has mostly waited for a CPU, and the next job should not time out
+            // in the queue.
             std::thread::sleep((began.elapsed() * REST).min(QUEUE_TIMEOUT / 2));
             drop(turn);
         });
