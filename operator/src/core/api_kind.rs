@@ -1,25 +1,28 @@
-//! The seven kinds that sidecars list and watch.
+//! The seven kinds of Dapr resources that sidecars list and watch, and how serving them differs from kind to kind.
 
 use crds::go::Root;
 pub use rules::DaprKind as ApiKind;
 
 /// How a kind is served to sidecars.
 pub trait Served: Copy {
-    /// The declaration of the kind.
+    /// The declaration of the kind in the crate `crds`: its names, and the fields of upstream's Go type.
     fn root(self) -> &'static Root;
 
-    /// The beginning of an object in lists. Stream events leave it out.
+    /// The first bytes of an object's JSON: the opening brace, `kind` and `apiVersion`. Objects in lists have these two
+    /// fields, and those in stream events do not.
     fn type_prefix(self) -> String {
         format!(r#"{{"kind":"{}","apiVersion":"{}","#, self.root().kind, self.root().api_version)
     }
 
-    /// Whether the operator must remember what each sidecar has of this kind. Sidecars neither poll these kinds nor
-    /// list them after a lost stream, and restart their runtime at every difference
+    /// Whether the operator must remember which objects of this kind each sidecar has. This holds for Configurations,
+    /// HTTPEndpoints and Resiliencies. Sidecars neither poll these kinds nor list them after a lost stream, and they
+    /// restart their runtime whenever an event differs from their copy
     /// (docs/compatibility/operator.md#remembered-kinds).
     fn is_remembered(self) -> bool;
 
-    /// Whether streams get an event when a Secret is rotated. An HTTPEndpoint or Configuration would restart the
-    /// sidecar's runtime, so it gets the new value at its next start (docs/compatibility/operator.md#rotated-secrets).
+    /// Whether running sidecars get an event when a Secret that the object refers to changes. This holds for Components
+    /// and MCPServers. An event for an HTTPEndpoint or Configuration would restart the sidecar's runtime, so the
+    /// sidecar gets the new value only at its next start (docs/compatibility/operator.md#rotated-secrets).
     fn pushes_rotated_secrets(self) -> bool;
 }
 

@@ -1,20 +1,15 @@
-//! Conversion of Subscriptions between v1alpha1 and v2alpha1, on the JSON of a `ConversionReview`.
+//! Converts Subscriptions between v1alpha1 and v2alpha1, working on the JSON of a `ConversionReview`.
 //!
-//! `spec.route` of v1alpha1 is `spec.routes.default` of v2alpha1, or its short form `spec.route`. What v1alpha1
-//! cannot express (rules, short forms) is kept in the annotation [`FORM`] of the v1alpha1 object and restored when
-//! that object is written:
+//! `spec.route` of v1alpha1 corresponds to `spec.routes.default` of v2alpha1, or to its short form `spec.route`. What
+//! v1alpha1 cannot express (routing rules, short forms) is kept in the annotation [`FORM`] of the v1alpha1 object, and
+//! is restored when that object is written:
 //!
-//! - A route or scopes that were changed in v1alpha1 replace the default route or the scopes of v2alpha1; rules
-//!   stay.
-//! - If the annotation is missing or cannot be read, the v2alpha1 object has the route only.
-//! - If the rules do not fit into an annotation, it says [`NOT_CARRIED`]: the object can be read as v1alpha1, but a
-//!   write is refused, so nothing is lost.
+//! - A route or scopes edited in v1alpha1 replace the default route or the scopes of v2alpha1. The rules stay.
+//! - If the annotation is missing or cannot be read, the v2alpha1 object gets a default route and no rules.
+//! - If the rules do not fit into an annotation, it says [`NOT_CARRIED`]. The object can then be read as v1alpha1, but
+//!   a write is refused, so nothing is lost.
 //!
-//! The API server converts every object of a list, and one failure fails the list. So a field of an unexpected type
-//! is left as it is. Of the metadata only the annotation changes; the API server ignores other changes.
-//!
-//! No object is refused for its size or shape. Memory and time are proportional to the bytes of the review, and the
-//! answer has at most three times as many: a route is also in the annotation, with each backslash and quote escaped.
+//! Of the metadata, only that annotation changes. The API server would ignore other changes.
 
 pub mod crd_claim;
 mod form;
@@ -39,7 +34,7 @@ pub const FORM: &str = "dapr.io/v2alpha1-form";
 pub const NOT_CARRIED: &str = "not carried";
 /// The API server's limit for all annotations of an object, keys and values, in bytes.
 const ANNOTATIONS_LIMIT: usize = 256 << 10;
-/// Characters of a name, version or kind that a message shows.
+/// Max characters of a name, version or kind that an error message quotes.
 const SHOWN: usize = 253;
 /// The members of `spec` in which the versions differ.
 const ROUTING: [&str; 3] = ["route", "routes", "scopes"];
@@ -53,7 +48,7 @@ pub struct Answer {
     /// The `ConversionReview` to send back.
     pub review: String,
     pub partial: Vec<PartialConversion>,
-    /// If set, no object was converted; `review` says the same.
+    /// Why the review was refused. If this is set, no object was converted, and `review` reports the failure.
     pub refusal: Option<ConversionError>,
 }
 
@@ -83,24 +78,30 @@ pub enum ConversionError {
     #[error("{kind} {version} is unknown here: allowed are Subscription {V1} and {V2}")]
     Unknown {
         kind: String,
-        /// The desired version if that is the unknown one.
+        /// The unknown API version: the object's own, or the desired one if the object's is known.
         version: String,
     },
     #[error(
         "Subscription {object} has rules that v1alpha1 cannot carry (annotation {FORM}: {NOT_CARRIED}): change it as {V2}"
     )]
     NotCarried {
-        /// `namespace/name`.
+        /// The Subscription as `namespace/name`.
         object: String,
     },
 }
 
-/// Converts all objects of a review, or none.
+/// Answers the `ConversionReview` in `body`. Converts all its objects, or none if one of them is refused.
+///
+/// The API server converts all objects of a list together, and one failure fails the list. So no object is refused for
+/// its size or shape, and a field of an unexpected type is left as it is.
+///
+/// Memory and time are proportional to the size of the review. The answer is at most three times as large, because a
+/// route may be repeated in the annotation, with each backslash and quote escaped.
 pub fn answer(body: &str) -> Result<Answer, NoReview> {
     let review = Members::read(serde_json::from_str(body).ok(), &["apiVersion", "kind", "request"]).ok_or(NoReview)?;
     let request = Members::read(review.get("request"), &["desiredAPIVersion", "objects", "uid"]).ok_or(NoReview)?;
     let objects = present(request.get("objects")).map_or("[]", RawValue::get);
-    // serde's error for a string would repeat it, up to six times as long.
+    // Checked here, because serde's error for a string would quote it, at up to six times its length.
     if !objects.starts_with('[') {
         return Err(NoReview);
     }
@@ -122,7 +123,7 @@ pub fn answer(body: &str) -> Result<Answer, NoReview> {
     Ok(answer)
 }
 
-/// Reads a list of objects one by one, and appends the list of their conversions to the answer.
+/// A serde visitor that converts a list of objects one by one, and appends the converted list to the answer.
 struct Objects<'a> {
     desired: &'a str,
     answer: &'a mut Answer,
@@ -189,7 +190,7 @@ struct NotCarried;
 
 struct Metadata<'a> {
     members: Members<'a>,
-    /// `None` if they are not an object.
+    /// The annotations; `None` if `metadata.annotations` is not a JSON object.
     annotations: Option<Members<'a>>,
 }
 
@@ -200,17 +201,18 @@ impl Metadata<'_> {
         annotations.get(FORM).map(|_| annotations.text(FORM))
     }
 
-    /// The value of [`FORM`] for this JSON: the JSON itself, or [`NOT_CARRIED`] if it does not fit or could not be read
-    /// back, or `None` if not even that fits.
+    /// Chooses the value of the annotation [`FORM`] for the JSON `form`. That is `form` itself if it fits beside the
+    /// other annotations and can be parsed back, or else [`NOT_CARRIED`]. Returns `None` if not even that marker fits.
     fn carried<'f>(&self, form: &'f str) -> Option<&'f str> {
-        // In JSON a value is never shorter than its text.
+        // The size in JSON is a safe estimate, because an encoded value is never shorter than its text.
         let others = self.annotations.as_ref().map_or(0, Members::others_size);
         let fits = |value: &str| others + FORM.len() + value.len() <= ANNOTATIONS_LIMIT;
         let form = Some(form).filter(|form| fits(form) && Form::parse(form).is_some());
         form.or_else(|| fits(NOT_CARRIED).then_some(NOT_CARRIED))
     }
 
-    /// The metadata with this value of [`FORM`], or without the annotation; `None` if that changes nothing.
+    /// Returns the metadata with the annotation [`FORM`] set to `form`, or removed if `form` is `None`. Returns `None`
+    /// if the metadata stays as it is.
     fn with_form(self, form: Option<&str>) -> Option<Box<RawValue>> {
         let (mut members, mut annotations) = (self.members, self.annotations?);
         if form.is_none() && annotations.get(FORM).is_none() {
@@ -250,7 +252,8 @@ fn to_v2(object: Members<'_>, metadata: Metadata<'_>) -> Result<Converted, NotCa
     if annotation.as_deref() == Some(NOT_CARRIED) {
         return Err(NotCarried);
     }
-    // The API server accepts no longer annotation, and its lists would take many times their bytes.
+    // An annotation above the API server's limit counts as malformed. It cannot be genuine, and parsing its lists would
+    // take many times its size in memory.
     let form = annotation.as_deref().map(|json| (json.len() <= ANNOTATIONS_LIMIT).then(|| Form::parse(json)).flatten());
     let problem = matches!(form, Some(None)).then_some(Problem::Malformed);
     let (form, metadata) = (form.flatten().unwrap_or_default(), metadata.with_form(None));
@@ -263,7 +266,8 @@ fn to_v2(object: Members<'_>, metadata: Metadata<'_>) -> Result<Converted, NotCa
     Ok((put_together(object, &version, metadata.as_deref(), Some(spec)), problem))
 }
 
-/// `object` with this version. It keeps its own `metadata` or `spec` where that is `None`.
+/// Serializes `object` with `version` as its `apiVersion`, and with the given `metadata` and `spec`. Where one of these
+/// is `None`, the object keeps its own.
 fn put_together(
     object: Members<'_>,
     version: &RawValue,
@@ -277,6 +281,7 @@ fn put_together(
     object.into_json()
 }
 
+/// Truncates a text for use in an error message.
 fn shown(text: &str) -> String {
     text.chars().take(SHOWN).collect()
 }

@@ -1,4 +1,5 @@
-//! Which sidecar gets which version of an object, with which Secrets. Start reading at `index`.
+//! Decides which version of each Dapr resource a sidecar gets, and fills in the values of the Secrets that the resource
+//! refers to. Start reading at `index`.
 
 pub mod app_configuration;
 pub mod app_pod;

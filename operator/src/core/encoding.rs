@@ -1,4 +1,5 @@
-//! From a stored object to the bytes that a sidecar gets, which must equal upstream's. Start reading at `object`.
+//! Encodes a Dapr resource, as the API server stores it, into the JSON and the gRPC messages that a sidecar gets. The
+//! JSON must match that of upstream's operator byte for byte. Start reading at `object`.
 
 pub mod frame;
 pub mod go_encoder;

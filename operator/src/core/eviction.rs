@@ -1,6 +1,7 @@
-//! Finds the [hazards](Hazard) of an eviction in a pod's controller, and in what came of earlier evictions.
+//! Decides whether it is safe to evict a pod now, from the state of its controller's other pods and from the outcome of
+//! earlier evictions. A reason against an eviction is a [`Hazard`] (docs/restart.md#which-pods-are-spared).
 //!
-//! The reasons for an eviction are in `watchdog`, `old_roots` and `stranded`.
+//! The modules `watchdog`, `old_roots` and `stranded` decide which pods should be evicted in the first place.
 
 pub mod controller;
 pub mod label_selector;
@@ -17,30 +18,35 @@ use rules::hazard::{Hazard, Purpose};
 
 use super::Uptime;
 
-/// The time that a replacement gets before it is reported, and before other workloads go on without it.
+/// How long the replacement of an evicted pod may take to become ready. After that it is reported as overdue. This is
+/// also the base of the backoff for which a missing replacement blocks evictions in other workloads.
 pub const PATIENCE: Duration = Duration::from_mins(5);
-/// Each further failure doubles that wait, up to about five hours.
+/// How often further missing replacements can double [`PATIENCE`] in that backoff. The maximum is about five hours.
 const MAX_DOUBLINGS: usize = 6;
+/// Interval between checks of whether the replacement of an evicted pod is ready.
 const LOOK_EVERY: Duration = Duration::from_secs(5);
+/// Interval between those checks once the replacement is overdue.
 const LOOK_AT_OVERDUE_EVERY: Duration = Duration::from_mins(1);
-/// A controller is left alone when so many of its replacements were evicted too.
+/// A controller is left alone once this many of its replacement pods had to be evicted too.
 const MAX_COMEBACKS: u32 = 3;
+/// How long a controller's record is kept after its last eviction, unless a replacement is still awaited.
 const REMEMBERED: Duration = Duration::from_hours(1);
 
-/// A pod of a controller that is not being deleted.
+/// One of a controller's pods. Terminating pods are not represented.
 #[derive(Clone, Debug)]
 pub struct Replica {
     pub uid: String,
     pub is_ready: bool,
-    /// It is to be evicted too.
+    /// Whether this pod has the fault for which pods are being evicted.
     pub is_due: bool,
 }
 
+/// The pods of one controller, and how many it should have.
 #[derive(Clone, Debug, Default)]
 pub struct Replicas {
     pub pods: Vec<Replica>,
     pub wanted: usize,
-    /// The controller creates no further pod while one is not ready.
+    /// Whether the controller creates no further pod while one is unready, as a StatefulSet with `OrderedReady` does.
     pub is_ordered: bool,
 }
 
@@ -58,8 +64,11 @@ impl Replicas {
         self.ready() >= self.wanted
     }
 
-    /// Needs no memory, so it also holds for a new leader. Pods that are due and not ready do not wait for each other,
-    /// because the fault may be what keeps them unready.
+    /// Why one of these pods should not be evicted now: the controller lacks a ready pod, or the pod is its only ready
+    /// one. `of_ready_pod` says whether the pod to evict is ready.
+    ///
+    /// The check needs no history, so it also works for a new leader of the operator. Unready pods that are all due for
+    /// eviction do not block each other, because their fault may be what keeps them unready.
     pub fn hazard(&self, of_ready_pod: bool) -> Option<Hazard> {
         let counted = self.pods.iter().filter(|pod| pod.is_ready || (pod.is_due && !of_ready_pod));
         let expected = if self.is_ordered && !of_ready_pod { self.pods.len() } else { self.wanted };
@@ -84,8 +93,9 @@ struct Record {
     last: Eviction,
     /// The UIDs of the controller's pods at its first eviction.
     originals: BTreeSet<String>,
+    /// How many evicted pods were not among the `originals`. They count as replacements that had the same fault.
     comebacks: u32,
-    /// Set while the replacement of a ready pod is awaited.
+    /// When to check next whether the replacement is ready. Set only while the replacement of a ready pod is awaited.
     next_look: Option<Uptime>,
 }
 
@@ -94,7 +104,8 @@ struct Record {
 pub struct History(BTreeMap<String, Record>);
 
 impl History {
-    /// `uid`: that of the evicted one among the `replicas`.
+    /// Records an eviction. `uid` is the evicted pod's UID, and `replicas` are its controller's pods before the
+    /// eviction.
     pub fn record(&mut self, eviction: Eviction, uid: &str, replicas: &Replicas) {
         let record = self.0.entry(eviction.controller.uid.clone()).or_insert_with(|| Record {
             last: eviction.clone(),
@@ -103,14 +114,16 @@ impl History {
             next_look: None,
         });
         record.comebacks += u32::from(!record.originals.contains(uid));
-        // An app that was broken before tells nothing about the chances of others.
+        // Only a ready pod's replacement is awaited. If the app was broken before, a failing replacement says nothing
+        // about the chances of other apps.
         if replicas.pods.iter().any(|pod| pod.uid == uid && pod.is_ready) {
             record.next_look = Some(eviction.at + LOOK_EVERY);
         }
         record.last = eviction;
     }
 
-    /// Returns the evictions whose replacements are to be looked at now, and forgets the old ones.
+    /// Returns the evictions whose replacement is due for a readiness check, and schedules their next check. Also drops
+    /// expired records.
     pub fn take_due_looks(&mut self, now: Uptime) -> Vec<Eviction> {
         self.0.retain(|_, record| record.next_look.is_some() || now < record.last.at + REMEMBERED);
         let due = self.0.values_mut().filter(|record| record.next_look.is_some_and(|at| at <= now));
@@ -122,6 +135,7 @@ impl History {
         .collect()
     }
 
+    /// Records that the replacement of the evicted pod is ready.
     pub fn replaced(&mut self, eviction: &Eviction) {
         if let Some(record) = self.0.get_mut(&eviction.controller.uid) {
             record.next_look = None;
@@ -132,21 +146,27 @@ impl History {
         self.0.values().filter(|record| record.next_look.is_some()).map(|record| &record.last)
     }
 
+    /// The evictions whose replacement is still not ready after [`PATIENCE`].
     pub fn overdue(&self, now: Uptime) -> impl Iterator<Item = &Eviction> {
         self.unreplaced().filter(move |eviction| eviction.at + PATIENCE <= now)
     }
 
-    /// Whether a replacement is missing that still has time.
+    /// Whether any replacement is not ready yet, but is still within [`PATIENCE`].
     pub fn is_under_way(&self, now: Uptime) -> bool {
         self.unreplaced().any(|eviction| now < eviction.at + PATIENCE)
     }
 
+    /// Whether the controller with this UID keeps creating pods that have to be evicted too.
     pub fn comes_back(&self, controller: &str) -> bool {
         self.0.get(controller).is_some_and(|record| record.comebacks >= MAX_COMEBACKS)
     }
 
-    /// A missing replacement may have a cause that all pods share, and more of them make that likelier. Of another
-    /// namespace only the first counts, so that a tenant cannot hold up the others again and again.
+    /// Whether evictions in `namespace` must wait, because replacements of earlier evictions are not ready.
+    ///
+    /// A missing replacement may have a cause that affects all pods, and each further one makes that likelier. So the
+    /// wait is [`PATIENCE`], doubled for each further one: one missing replacement blocks other namespaces for 5
+    /// minutes, and its own for 10. Each other namespace counts only with its earliest, so that a tenant cannot block
+    /// the others again and again.
     pub fn holds_up(&self, namespace: &str, now: Uptime) -> bool {
         let (mut first_of, mut own) = (BTreeMap::new(), Vec::new());
         for eviction in self.unreplaced() {

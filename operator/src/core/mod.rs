@@ -1,7 +1,7 @@
-//! The operator's decisions: how an object is encoded, which sidecar receives it, which Service a workload gets,
-//! which pods the watchdog evicts, how a Subscription is converted, which status a resource has.
+//! The operator's decisions: how an object is encoded, which sidecar receives it, which Service a workload gets, which
+//! pods the watchdog evicts, how a Subscription is converted, which status a resource has.
 //!
-//! Pure: no I/O, clock, randomness or async. The modules above carry out the results.
+//! This code is pure: it has no I/O, clock, randomness or async. The modules outside `core` carry out its results.
 
 pub mod api_kind;
 pub mod conversion;

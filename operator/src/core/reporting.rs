@@ -1,5 +1,5 @@
-//! What the owner of a resource is told: warnings when it is applied, its status, and Events. Start reading at
-//! `review`.
+//! Decides how the problems of a Dapr resource are reported to its owner: as warnings of `kubectl apply`, in the
+//! resource's status, and as Kubernetes Events. Start reading at `review`.
 
 pub mod advice;
 pub mod apps;

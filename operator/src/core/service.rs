@@ -1,8 +1,8 @@
-//! The Service `<app id>-dapr` of a Dapr-enabled workload.
+//! Builds the headless Service `<app id>-dapr` of a Dapr-enabled workload.
 //!
-//! It follows from the annotations of the pod template and the identity of the workload. [`set_owned_fields`] changes
-//! only what the operator owns. Labels, annotations and fields of others stay; what upstream's operator wrote
-//! counts as the operator's own.
+//! The Service follows from the workload's identity, its selector, and the annotations of its pod template.
+//! [`set_owned_fields`] changes only the fields that the operator owns, so labels, annotations and fields that others
+//! have added stay. What upstream's operator wrote counts as this operator's own.
 
 pub mod owners;
 pub mod pacing;
@@ -21,11 +21,12 @@ const INTERNAL_GRPC_PORT: i32 = 50002;
 const HTTP_PORT: i32 = 3500;
 pub const NAME_SUFFIX: &str = "-dapr";
 
-/// Label of every such Service.
+/// The label that the operator sets to `true` on each Service that it manages.
 pub const LABEL: &str = "dapr.io/enabled";
-/// Annotation with the keys of all custom annotations that the operator wrote, so that it can remove them.
+/// Annotation of the Service that lists the keys which the operator has copied from `dapr.io/sidecar-svc-annotations`,
+/// so that it can remove them later.
 const CUSTOM_KEYS: &str = "dapr.io/sidecar-svc-annotation-keys";
-/// Annotations that upstream's operator writes as well.
+/// Annotations of the Service that the operator always owns. Upstream's operator writes them too.
 const FIXED_KEYS: [&str; 5] =
     ["dapr.io/app-id", "prometheus.io/path", "prometheus.io/port", "prometheus.io/probe", "prometheus.io/scrape"];
 /// Annotations of the pod template that influence the Service.
@@ -93,7 +94,7 @@ impl std::fmt::Display for WorkloadKey {
 pub struct Workload {
     pub key: WorkloadKey,
     pub uid: String,
-    /// Unix time in seconds.
+    /// When the workload was created, as Unix time in seconds.
     pub created: i64,
     pub is_deleted: bool,
     pub replicas: i64,
@@ -126,15 +127,15 @@ pub enum NoService {
     Selector,
 }
 
-/// The app id that a workload claims, and the labels of its pods.
+/// A workload's request for a Service: its app id, and the labels that select its pods.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Claim {
-    /// A valid part of a Service name.
+    /// The app id, checked to give a valid name of a Service.
     pub app_id: String,
     pub selector: BTreeMap<String, String>,
 }
 
-/// `None` if Dapr is not enabled on the workload.
+/// The Service that the workload asks for. `None` if Dapr is not enabled on the workload, or it is being deleted.
 pub fn claim(workload: &Workload) -> Result<Option<Claim>, NoService> {
     if workload.is_deleted || !is_truthy(annotation(workload, "dapr.io/enabled")) {
         return Ok(None);
@@ -165,9 +166,9 @@ pub fn app_id_of(service: &str) -> Option<&str> {
 
 /// Translates the selector of a workload into that of a Service, which knows only equality.
 ///
-/// `matchLabels` and `In` with one value translate directly. Other expressions are replaced by labels of the pod
-/// template if these satisfy the selector: the labels whose keys the selector names, otherwise all. Pods of an
-/// older template with other values are then not found.
+/// `matchLabels` and `In` with one value translate directly. With any other expression, the Service selects by labels
+/// of the pod template, which must satisfy the selector. It uses those whose keys the selector names, or all of them if
+/// there are no such labels. The Service then misses pods of an older template with other values.
 fn selector(
     selector: &LabelSelector,
     template: &BTreeMap<String, String>,
@@ -209,7 +210,8 @@ pub fn new_service(workload: &Workload, claim: &Claim, mtls: Mtls) -> Value {
     service
 }
 
-/// Sets the fields that the operator owns. A Service that is as it should be stays the same.
+/// Sets the fields of `service` that the operator owns. A Service that is already correct is left unchanged, so the
+/// caller can compare before and after to see whether a write is needed.
 pub fn set_owned_fields(service: &mut Value, workload: &Workload, claim: &Claim, mtls: Mtls) {
     let port = |key: &str, default: i32| annotation(workload, key).parse().unwrap_or(default);
     let metrics_port = port("dapr.io/metrics-port", METRICS_PORT);
@@ -246,7 +248,8 @@ pub fn set_owned_fields(service: &mut Value, workload: &Workload, claim: &Claim,
     spec.insert("ports".to_owned(), json!(ports));
 }
 
-/// Sets the operator's annotations and removes its old ones.
+/// Adds the `wanted` annotations to the `present` ones, and removes those that the operator wrote earlier and no longer
+/// wants.
 fn annotate(present: &mut Map<String, Value>, mut wanted: BTreeMap<String, String>) {
     let custom: Vec<&str> = wanted.keys().map(String::as_str).filter(|key| !FIXED_KEYS.contains(key)).collect();
     if !custom.is_empty() {
@@ -297,12 +300,12 @@ fn annotation<'a>(workload: &'a Workload, key: &str) -> &'a str {
     workload.annotations.get(key).map(String::as_str).unwrap_or_default()
 }
 
-/// Creates the object if necessary.
+/// The JSON object under `key` in `parent`, which is created if necessary.
 fn child<'a>(parent: &'a mut Map<String, Value>, key: &str) -> &'a mut Map<String, Value> {
     object(parent.entry(key).or_insert(Value::Null))
 }
 
-/// Replaces any other value by an empty object.
+/// Returns `value` as a JSON object. A value of any other type is first replaced by an empty object.
 fn object(value: &mut Value) -> &mut Map<String, Value> {
     if !value.is_object() {
         *value = json!({});

@@ -1,41 +1,43 @@
-//! Decides whether the conversion webhook in the Subscription CRD must be written.
+//! Decides whether the operator must write its namespace and CA bundle into the conversion webhook of the Subscription
+//! CRD.
 //!
-//! Each write of a CRD ends all watches of its kind. So the CRD is written only if needed, and never in a loop with
-//! another writer:
+//! Each write of a CRD ends all watches of its kind. So the CRD is written only if needed, and never in a tight loop
+//! with another writer:
 //!
-//! - While trust anchors rotate, replicas know different bundles. A CA bundle that contains more than the own
-//!   anchors is left alone for some time. A change of the own anchors is written at once.
-//! - If another writer reverts the change, repairs follow with growing pauses.
-//! - If the CRD repeatedly points at another control plane, it is left to that one and checked again much later.
+//! - While trust anchors rotate, the operator's replicas know different bundles. So a CA bundle that has further
+//!   anchors besides this replica's is left alone for some time. A change of this replica's anchors is written at once.
+//! - If another writer reverts the operator's write, the write is repeated with exponential backoff.
+//! - If the CRD repeatedly points at another control plane, the operator yields to it, and tries again much later.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use runtime::Backoff;
 
-/// How long a CA bundle with additional anchors is left alone. Long enough for every replica's mounted anchors to
-/// be refreshed.
+/// How long a CA bundle with additional anchors is left alone. It is long enough for the mounted anchors of every
+/// replica to be refreshed.
 const SURPLUS_FOR: Duration = Duration::from_mins(10);
-/// Reverts are counted within this time.
+/// The sliding window in which reverts by other writers are counted.
 const WINDOW: Duration = Duration::from_mins(30);
-/// Reverts by another control plane within [`WINDOW`] after which the CRD is left to it.
+/// After this many reverts by another control plane within [`WINDOW`], the operator leaves the CRD to it.
 const MAX_REVERTS: usize = 3;
 /// How long the CRD is left to the other control plane.
 const YIELD_FOR: Duration = Duration::from_mins(30);
-/// Pauses between repairs within [`WINDOW`].
+/// Delay between a revert and its repair. It grows with the number of earlier reverts within [`WINDOW`].
 const BACKOFF: Backoff = Backoff { first: Duration::from_secs(10), longest: Duration::from_mins(5) };
-/// Namespaces in a CRD file that was just applied: upstream's and this project's. `dapr-system` may also be a real
-/// control plane, which then has its own CA bundle in the CRD.
+/// The webhook's namespace in upstream's CRD file and in this project's. Finding one of them usually means that the
+/// file was just applied. But `dapr-system` may also be a real control plane, which then has its own CA bundle in the
+/// CRD.
 const APPLIED: [&str; 2] = ["replaceme", "dapr-system"];
 
 /// State of the CRD's conversion webhook.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum State {
-    /// Points at this control plane.
+    /// The webhook points at this control plane.
     InPlace,
-    /// Reverted by another writer; repaired after a pause.
+    /// Another writer has reverted the webhook. It is repaired after a backoff.
     Undone,
-    /// Left to another control plane.
+    /// Another control plane claims the webhook, and the operator has yielded to it.
     Contested,
     /// The CRD does not exist.
     Missing,
@@ -58,7 +60,7 @@ pub const STATES: [State; 7] = [
 ];
 
 impl State {
-    /// Value of the metric's label.
+    /// The value of the label `state` in the metric `dapr_operator_crd_state`.
     pub const fn label(self) -> &'static str {
         match self {
             Self::InPlace => "in_place",
@@ -72,16 +74,18 @@ impl State {
     }
 }
 
-/// The webhook that the CRD names.
+/// The conversion webhook as it currently is in the CRD.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Found<'a> {
+    /// The namespace of the webhook's Service.
     pub namespace: &'a str,
-    /// The CA bundle compared with the own trust anchors.
+    /// How the webhook's CA bundle compares with this replica's trust anchors.
     pub bundle: Bundle,
 }
 
 impl Found<'_> {
-    /// Applying the file leaves the CA bundle as it was, or without one.
+    /// Whether the webhook looks as if someone has applied a CRD file, as opposed to another control plane having
+    /// claimed it. Applying a file sets the namespace, but keeps the previous CA bundle or leaves none.
     fn was_just_applied(&self) -> bool {
         let [upstreams, ours] = APPLIED;
         self.namespace == upstreams || (self.namespace == ours && self.bundle != Bundle::Less)
@@ -90,11 +94,11 @@ impl Found<'_> {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Bundle {
-    /// The same bytes as the own trust anchors.
+    /// The bundle has the same bytes as this replica's trust anchors.
     Same,
-    /// All own anchors and others.
+    /// The bundle differs, but contains all of this replica's trust anchors.
     More,
-    /// Lacks some of the own anchors.
+    /// The bundle lacks some of this replica's trust anchors.
     Less,
     /// The CRD has no CA bundle.
     Absent,
@@ -104,13 +108,13 @@ pub enum Bundle {
 pub enum Verdict {
     Keep,
     Write,
-    /// Reverted again: write later.
+    /// The webhook was reverted again, and the backoff before the repair has not ended yet.
     Pause,
     /// Another control plane has the CRD: leave it alone.
     Yield,
 }
 
-/// History of the CRD that decisions depend on.
+/// This replica's memory of the CRD's recent history, from which it decides whether to write.
 #[derive(Debug)]
 pub struct Claim {
     /// Namespace of this control plane.
@@ -123,14 +127,14 @@ pub struct Claim {
     reverts: VecDeque<Revert>,
     /// Since when the CRD is left to another control plane.
     yielded: Option<Instant>,
-    /// When the CRD was last taken back from another control plane.
+    /// When the operator last stopped yielding, and tried to take the CRD back from another control plane.
     retried: Option<Instant>,
 }
 
 #[derive(Debug)]
 struct Revert {
     at: Instant,
-    /// Whether the CRD then named another control plane.
+    /// Whether the reverted webhook pointed at another control plane.
     by_control_plane: bool,
 }
 
@@ -140,7 +144,8 @@ impl Claim {
         Self { namespace, in_place: false, surplus_since: None, reverts: VecDeque::new(), yielded: None, retried: None }
     }
 
-    /// `anchors_changed`: whether the own trust anchors changed since the last call.
+    /// Decides what to do about the webhook that was `found` in the CRD. `anchors_changed` says that this replica's
+    /// trust anchors have changed, and the change has not been written yet.
     pub fn judge(&mut self, now: Instant, found: &Found<'_>, anchors_changed: bool) -> Verdict {
         if self.is_ours(now, found, anchors_changed) {
             self.in_place = true;
@@ -157,7 +162,7 @@ impl Claim {
         if anchors_changed { Verdict::Write } else { self.repair(now) }
     }
 
-    /// To be called after each successful write.
+    /// Records that the operator has written the CRD. Must be called after each successful write.
     pub fn written(&mut self) {
         self.in_place = true;
         self.surplus_since = None;
@@ -180,6 +185,7 @@ impl Claim {
         }
     }
 
+    /// Whether to leave the CRD to the other control plane that it points at. Starts and ends the period of yielding.
     fn yields(&mut self, now: Instant) -> bool {
         if let Some(since) = self.yielded {
             if now.duration_since(since) < YIELD_FOR {

@@ -1,4 +1,7 @@
-//! The fields of a Subscription that v1alpha1 and v2alpha1 keep in different places.
+//! The routes and scopes of a Subscription, which are the fields in which v1alpha1 and v2alpha1 differ.
+//!
+//! A [`Form`] holds them as the v2alpha1 object spells them, with long or short forms. If v1alpha1 cannot express that,
+//! the form is saved as JSON in an annotation of the v1alpha1 object, and restored from there.
 
 use std::borrow::Cow;
 
@@ -18,7 +21,7 @@ pub struct Form<'a> {
     scopes: Option<Cow<'a, RawValue>>,
 }
 
-/// The JSON in the annotation.
+/// The JSON in the annotation `dapr.io/v2alpha1-form`.
 #[derive(Deserialize)]
 struct Annotation<'a> {
     #[serde(default, borrow)]
@@ -37,7 +40,8 @@ struct AnnotatedSpec<'a> {
     scopes: Option<&'a RawValue>,
 }
 
-/// The schema of `spec.routes`. The API server does not check the annotation.
+/// The schema of `spec.routes`. The annotation is checked against it, because the API server does not validate
+/// annotations.
 #[derive(Deserialize)]
 #[allow(dead_code, reason = "read to check types")]
 struct Routes<'a> {
@@ -65,7 +69,8 @@ impl<'a> Form<'a> {
         }
     }
 
-    /// `None` if the JSON is not what [`Form::to_json`] writes.
+    /// Parses the value of the annotation. Returns `None` if it lacks the shape that [`Form::to_json`] writes, or if a
+    /// field has the wrong type.
     pub fn parse(json: &'a str) -> Option<Self> {
         let Annotation { scopes, spec } = serde_json::from_str(json).ok()?;
         let is_typed = spec.routes.is_none_or(are_routes)
@@ -80,7 +85,7 @@ impl<'a> Form<'a> {
         })
     }
 
-    /// Contains `scopes` only if there is a short form of it.
+    /// The JSON for the annotation. It contains the top-level `scopes` only if the short form `spec.scopes` is set too.
     pub fn to_json(&self) -> Box<RawValue> {
         let (mut object, mut spec) = (Members::default(), Members::default());
         self.put_into(&mut object, &mut spec);
@@ -99,8 +104,8 @@ impl<'a> Form<'a> {
         self.route.is_none() && self.short_scopes.is_none() && routes_are_plain
     }
 
-    /// `spec.route` of the v1alpha1 object. `spec.routes.default` wins over its short form; `None` if v2alpha1 has
-    /// neither.
+    /// The value of `spec.route` for the v1alpha1 object. `spec.routes.default` wins over its short form. Returns
+    /// `None` if the v2alpha1 object has neither `spec.routes` nor `spec.route`.
     pub fn effective_route(&self) -> Option<Box<RawValue>> {
         if self.routes.is_none() && self.route.is_none() {
             return None;
@@ -111,7 +116,8 @@ impl<'a> Form<'a> {
         Some(route.map_or_else(|| quoted(""), RawValue::to_owned))
     }
 
-    /// `scopes` of the v1alpha1 object. The top-level field wins unless it is empty.
+    /// The value of `scopes` for the v1alpha1 object: the top-level `scopes`, or the short form `spec.scopes` if those
+    /// are empty.
     pub fn effective_scopes(&self) -> Option<&RawValue> {
         let short = present(self.short_scopes.as_deref());
         match self.scopes.as_deref() {
@@ -120,7 +126,8 @@ impl<'a> Form<'a> {
         }
     }
 
-    /// Replaces route and scopes wherever they are set, or sets the long forms if they are not.
+    /// Returns this form updated with the `route` and `scopes` of a v1alpha1 object. Each value goes into every field,
+    /// long or short, that the form already uses for it. If the form uses neither, it goes into the long one.
     pub fn with<'b>(&'b self, route: Option<&'b RawValue>, scopes: Option<&'b RawValue>) -> Form<'b> {
         let short_stands = self.route.as_deref().is_some_and(|route| !is_empty(route));
         let has_no_place = self.routes.is_none() && self.route.is_none();
@@ -136,7 +143,8 @@ impl<'a> Form<'a> {
         Form { routes, route, scopes: self.scopes.as_ref().map(|_| value.clone()), short_scopes: Some(value) }
     }
 
-    /// Sets or removes each of the fields.
+    /// Writes routes and scopes into a Subscription's top level and its `spec`, and removes the fields that this form
+    /// lacks.
     pub fn put_into<'b>(&'b self, object: &mut Members<'b>, spec: &mut Members<'b>) {
         for (key, value) in [("routes", &self.routes), ("route", &self.route), ("scopes", &self.short_scopes)] {
             spec.set(key, value.as_deref());
@@ -162,13 +170,13 @@ impl<'a> Form<'a> {
 
 fn are_routes(raw: &RawValue) -> bool {
     let routes = serde_json::from_str::<Routes<'_>>(raw.get());
-    // A list would do for a struct too.
+    // serde would also accept a JSON list for a struct.
     let is_object = |raw: &RawValue| raw.get().starts_with('{');
     let is_rule = |rule: &&RawValue| is_object(rule) && is::<Rule>(Some(rule));
     is_object(raw) && routes.is_ok_and(|routes| routes.rules.iter().flatten().all(is_rule))
 }
 
-/// Whether a value that is there is of type `T`.
+/// Whether `raw` is absent, or can be decoded as a `T`.
 fn is<'a, T: Deserialize<'a>>(raw: Option<&'a RawValue>) -> bool {
     raw.is_none_or(|raw| serde_json::from_str::<T>(raw.get()).is_ok())
 }

@@ -1,7 +1,7 @@
-//! Reads and changes a JSON object in memory that is proportional to its bytes.
+//! Reads and edits a JSON object, using memory proportional to the object's size.
 //!
-//! Anybody can send a review, and a map of all keys would take thirty times the bytes of short keys. So only the members
-//! that a conversion needs are kept in a map. The others stay text.
+//! Any pod can send a `ConversionReview`, and with short keys a map of all members would take thirty times the size of
+//! the JSON. So only the members that a conversion needs are kept in a map. The others stay unparsed text.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -14,14 +14,15 @@ use serde_json::value::RawValue;
 #[derive(Debug, Default)]
 pub struct Members<'a> {
     wanted: BTreeMap<&'static str, &'a RawValue>,
-    /// All other members as they were written, each followed by a comma.
+    /// The JSON text of all members that are not in `wanted`, each followed by a comma.
     others: String,
-    /// Bytes of their keys without quotes, and of their values.
+    /// Total bytes of the keys (without quotes) and the values in `others`.
     others_size: usize,
 }
 
 impl<'a> Members<'a> {
-    /// `None` if `raw` is not an object. `keys`: the members that can be read, replaced and removed.
+    /// Splits a JSON object. Only the members named in `keys` can then be read, replaced or removed. Returns `None` if
+    /// `raw` is not an object.
     pub fn read(raw: Option<&'a RawValue>, keys: &[&'static str]) -> Option<Self> {
         let text = raw.map(RawValue::get).filter(|text| text.starts_with('{'))?;
         serde_json::Deserializer::from_str(text).deserialize_map(Wanted(keys)).ok()
@@ -31,12 +32,12 @@ impl<'a> Members<'a> {
         self.wanted.get(key).copied()
     }
 
-    /// Empty if the member is not a string.
+    /// The member `key` as a string. Empty if it is absent or not a string.
     pub fn text(&self, key: &str) -> String {
         self.get(key).and_then(|raw| serde_json::from_str(raw.get()).ok()).unwrap_or_default()
     }
 
-    /// `None` removes the member.
+    /// Sets the member `key`, or removes it if `value` is `None`.
     pub fn set(&mut self, key: &'static str, value: Option<&'a RawValue>) {
         match value {
             Some(value) => self.wanted.insert(key, value),
@@ -44,7 +45,8 @@ impl<'a> Members<'a> {
         };
     }
 
-    /// Bytes of the keys and values that were not asked for, in JSON; 0 if there are none.
+    /// Total bytes of the keys and JSON values of the members that were not named in [`Members::read`]; 0 if there are
+    /// none.
     pub fn others_size(&self) -> usize {
         self.others_size
     }
@@ -63,12 +65,13 @@ impl<'a> Members<'a> {
     }
 }
 
-/// A JSON string with only the escapes that JSON needs. Go's escapes would make some texts six times as long.
+/// Encodes `text` as a JSON string, with only the escapes that JSON requires. Go's escapes would make some texts six
+/// times as long.
 pub fn quoted(text: &str) -> Box<RawValue> {
     serde_json::value::to_raw_value(text).expect("a text can be written as JSON")
 }
 
-/// Reads an object, and picks the members with these keys.
+/// A serde visitor that reads a JSON object, and picks out the members with these keys.
 struct Wanted<'k>(&'k [&'static str]);
 
 impl<'a> Visitor<'a> for Wanted<'_> {

@@ -1,8 +1,8 @@
-//! The Configuration of each app in a namespace, from the annotations of its pods.
+//! Derives the Configuration of each app in a namespace from the annotation `dapr.io/config` of its pods.
 //!
-//! A sidecar restarts when it receives a Configuration that is not its own. So an app has one only while all its
-//! pods name the same. A pod without the annotation counts as naming none: during a rollout that adds the
-//! annotation, the sidecars of the old pods run without a Configuration.
+//! A sidecar restarts when it receives a Configuration that is not its own. So an app counts as having a Configuration
+//! only while all its pods name the same one. A pod without the annotation disagrees with pods that have it: during a
+//! rollout that adds the annotation, the sidecars of the old pods run without a Configuration.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,12 +10,12 @@ use identity::AppId;
 use literals::is_truthy;
 use rules::sidecar::annotations::COMPONENTS;
 
-/// The annotations of a Dapr-enabled pod that matter here.
+/// The Dapr settings of a pod on which Dapr is enabled, read from its metadata.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DaprPod {
     app_id: String,
     configuration: Option<String>,
-    /// Whether it brings pluggable components.
+    /// Whether the pod's annotations declare pluggable components, which run in containers of the pod.
     pub has_components: bool,
     /// False if the pod asked for a sidecar and the injector added none.
     pub is_injected: bool,
@@ -31,7 +31,8 @@ impl DaprPod {
     }
 }
 
-/// `None` if Dapr is not enabled on the pod. The name of the pod is its app id unless an annotation gives one.
+/// Reads the Dapr annotations of the pod named `pod`. Returns `None` if Dapr is not enabled on it. Without the
+/// annotation `dapr.io/app-id`, the pod's name is its app id.
 pub fn dapr_pod(pod: &str, annotations: &BTreeMap<String, String>) -> Option<DaprPod> {
     let get = |key: &str| annotations.get(key).map(String::as_str).filter(|value| !value.is_empty());
     if !is_truthy(get("dapr.io/enabled").unwrap_or_default()) {
@@ -45,7 +46,8 @@ pub fn dapr_pod(pod: &str, annotations: &BTreeMap<String, String>) -> Option<Dap
     })
 }
 
-/// daprd reads the annotation as a CSV record, and loads only the first Configuration.
+/// Returns the first name in the value of `dapr.io/config`. daprd reads that value as a CSV record, and loads only the
+/// first Configuration.
 fn first_name(names: &str) -> Option<&str> {
     names.split(',').next().map(|name| name.trim_matches('"')).filter(|name| !name.is_empty())
 }
@@ -53,17 +55,19 @@ fn first_name(names: &str) -> Option<&str> {
 /// Whether an app may read a Configuration.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Assignment {
-    /// A pod of the app names it.
+    /// A pod of the app names the Configuration, so the app may read it.
     Named,
+    /// The app has pods, but none of them names the Configuration.
     NotNamed,
     /// No pod of the app is known.
     NoPod,
 }
 
+/// The Dapr-enabled pods of a namespace by name, and the Configurations that the pods of each app name.
 #[derive(Debug, Default)]
 pub struct AppConfigurations {
     pods: BTreeMap<String, DaprPod>,
-    /// For each app, the Configurations that its pods name (`None`: none), with the number of pods.
+    /// For each app id, how many of its pods name each Configuration. The key `None` counts the pods that name none.
     apps: BTreeMap<String, BTreeMap<Option<String>, usize>>,
 }
 
@@ -100,7 +104,8 @@ impl AppConfigurations {
         changed
     }
 
-    /// `None` if the pods of the app disagree, or name none.
+    /// The Configuration that all pods of the app name. `None` if they disagree or name none, or if the app has no
+    /// pods.
     pub fn of(&self, app: &AppId) -> Option<&str> {
         let mut named = self.apps.get(app.as_str())?.keys();
         match (named.next(), named.next()) {
@@ -138,6 +143,7 @@ impl AppConfigurations {
         self.pods.is_empty()
     }
 
+    /// Subtracts a removed pod from the counts in `apps`.
     fn count_out(&mut self, dapr_pod: &DaprPod) {
         let Some(of_app) = self.apps.get_mut(&dapr_pod.app_id) else {
             return;

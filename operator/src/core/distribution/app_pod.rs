@@ -1,4 +1,5 @@
-//! What a whole pod tells about its sidecar. The watch of pods delivers only their metadata.
+//! Reads facts about a sidecar from the full JSON of its pod: image tag, flags, IP addresses and readiness. The
+//! operator's watch of pods delivers only their metadata, so callers fetch the full pod when they need these facts.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -10,23 +11,23 @@ use serde::Deserialize;
 use super::app_configuration::{DaprPod, dapr_pod};
 use super::sidecar_version::{self, SidecarVersion};
 
-/// A pod on which Dapr is enabled, or that has a `daprd` of its own, as those of Dapr Shared do.
+/// A pod on which Dapr is enabled, or whose own spec runs `daprd`, as the pods of Dapr Shared do.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AppPod {
     pub name: String,
     pub dapr_pod: DaprPod,
-    /// Empty until the kubelet has reported them, which may be after the sidecar's first call.
+    /// The pod's IP addresses. Empty until the kubelet has reported them, which may be after the sidecar's first call.
     pub addresses: Vec<IpAddr>,
     /// Tag of the sidecar's image.
     pub tag: Option<String>,
     pub life: Life,
 }
 
-/// What tells whether a pod may be restarted.
+/// The identity and readiness of a pod, which decide whether a stranded sidecar's pod may be evicted.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Life {
     pub uid: String,
-    /// It is ready, and is not being deleted.
+    /// Whether the pod is ready and is not being deleted.
     pub is_ready: bool,
 }
 
@@ -72,7 +73,8 @@ struct Variable {
 }
 
 impl Container {
-    /// The command line, also if a shell gets it as one argument.
+    /// The words of the container's command line. Arguments are split at whitespace, to cover scripts as in
+    /// `sh -c "daprd …"`.
     fn words(&self) -> impl Iterator<Item = &str> {
         self.command.iter().chain(&self.args).flat_map(|argument| argument.split_whitespace())
     }
@@ -84,7 +86,8 @@ impl Container {
         is_daprd(&self.image) || self.words().any(is_daprd)
     }
 
-    /// The value of the first `--config`, unless it is in a variable whose value the pod does not show.
+    /// The value of the first `--config` flag. A value such as `$(NAME)` is looked up in the container's `env`, and
+    /// gives `None` if the pod spec has no literal value for that variable.
     fn configuration(&self) -> Option<&str> {
         let mut words = self.words().flat_map(|word| word.splitn(2, '='));
         words.find(|word| matches!(*word, "--config" | "-config"))?;
@@ -114,11 +117,15 @@ struct Address {
 }
 
 impl AppPod {
+    /// Whether `address` is one of the pod's IP addresses.
     pub fn is_at(&self, address: Option<IpAddr>) -> bool {
         address.is_some_and(|address| self.addresses.contains(&address))
     }
 
-    /// `None` for other pods. The flags of `daprd` count like annotations, because the same author writes both.
+    /// Parses the JSON of a pod. Returns `None` if the pod neither enables Dapr nor runs `daprd`.
+    ///
+    /// A `--config` flag of `daprd` is trusted like the annotation `dapr.io/config`, because the same author writes
+    /// both.
     pub fn read(json: &str) -> Option<Self> {
         let Pod { mut metadata, spec, status } = serde_json::from_str(json).ok()?;
         let containers = || spec.containers.iter().chain(&spec.init_containers).flatten();
@@ -141,15 +148,19 @@ impl AppPod {
     }
 }
 
-/// The version of a sidecar that calls from `address`, by the pods of its app that it may run in.
+/// Determines the version of the sidecar that calls from `address`, from the image tags of its app's `pods`. If several
+/// pods may be the caller, the result is a version that is safe for all of them.
 ///
-/// `watched`: the number of the app's pods that the watch knows. `pods` may lack those without the injector's label.
+/// `watched` is the number of the app's pods that the operator's watch knows. `pods` may be incomplete, because a list
+/// by label misses pods without the injector's label. So the version is unknown if no pod has the address and `watched`
+/// exceeds the length of `pods`.
 pub fn version_at(address: Option<IpAddr>, pods: &[AppPod], watched: usize) -> SidecarVersion {
     let is_found = pods.iter().any(|pod| pod.is_at(address));
     if !is_found && watched > pods.len() {
         return SidecarVersion::Unknown;
     }
-    // A new pod may have taken over the address of one that has just ended.
+    // Pods without a reported address stay candidates even after a match: a new pod may have taken over the address of
+    // one that has just ended.
     let candidates = pods.iter().filter(|pod| !is_found || pod.is_at(address) || pod.addresses.is_empty());
     let versions = candidates.map(|pod| SidecarVersion::of_tag(pod.tag.as_deref()));
     versions.reduce(SidecarVersion::or).unwrap_or(SidecarVersion::Unknown)

@@ -1,4 +1,8 @@
-//! One object of the index: as stored, as resolved, and as last sent to streams.
+//! The state of one Dapr resource in the index of its namespace.
+//!
+//! An [`Entry`] holds the object as the API server stores it, the result of filling in its Secrets, and the version
+//! that was last *announced*, which means published to the update streams of sidecars. It compares these to decide
+//! whether a change needs an event. The *first list* is the operator's initial list of a kind from the API server.
 
 use std::sync::Arc;
 
@@ -13,57 +17,63 @@ use crate::core::encoding::object::{Object, Unreadable};
 use crate::core::encoding::template::{MissingValue, Rendered};
 use crate::core::reporting::object_problem::{ObjectProblem, ProblemReport};
 
-/// Whether the references to Secrets are resolved.
+/// How far the object's references to Secrets are resolved.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum State {
+    /// Every reference is resolved, or needs no value.
     Whole(Arc<ObjectVersion>),
-    /// Some values are missing and left unresolved.
+    /// The values of some Secrets are missing. The version has those references unresolved.
     Partial(Arc<ObjectVersion>),
     /// A Secret has not been looked up yet.
     Waiting,
-    /// The object cannot be served. With the reason.
+    /// The object cannot be served, because a value that it requires is missing. Contains the reason.
     Refused(Arc<str>),
 }
 
-/// What streams were sent last.
+/// The version of an object that was last published to the update streams of sidecars.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Announced {
+    /// The object was created after the first list, and no version of it was published yet.
     Never,
-    /// Not sent by this process. The object existed before the first list, so sidecars may have it from another
-    /// operator.
+    /// This process has published no version, but the object was in the first list. So sidecars may have it from
+    /// another replica or an earlier process of the operator.
     ByOthers(Arc<Object>),
+    /// This process has published this version, or took it as the current one without needing an event.
     Version(Arc<ObjectVersion>),
 }
 
-/// A change of what sidecars should have.
+/// A change of the version that sidecars should have. The index turns it into an event for each affected app.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Transition {
     /// The version that was sent last.
     pub old: Option<Arc<ObjectVersion>>,
-    /// Set for deletions: apps that were never sent a version may have got this unresolved one in a list.
+    /// Set only for deletions: the stored object without the values of its Secrets. An app that never got an event may
+    /// have received the object in this form in a list, and then needs the deletion too.
     pub listed: Option<Arc<ObjectVersion>>,
-    /// `None` for a deletion.
+    /// The version that sidecars should have now; `None` for a deletion.
     pub new: Option<Arc<ObjectVersion>>,
-    /// Only apps that left the scopes are sent an event; nothing changed for the others.
+    /// Whether only the scopes have shrunk. Then the apps that left the scopes get a deletion, and the others no event.
     pub withdraws_only: bool,
 }
 
 #[derive(Debug)]
 pub struct Entry {
-    /// The last readable version.
+    /// The last version of the stored object that could be parsed.
     pub object: Arc<Object>,
     pub state: State,
     pub announced: Announced,
+    /// Why the currently stored version cannot be parsed, if it cannot.
     unreadable: Option<Arc<str>>,
+    /// A reference to a Secret that has no current value, if there is one.
     missing_value: Option<MissingValue>,
     /// The last reported problem.
     reported: Option<ObjectProblem>,
     pub reported_at: Uptime,
-    /// When streams were last sent a new version; zero if it is older than the first list.
+    /// When a new version was last published to the streams; zero if the object is unchanged since the first list.
     pub changed_at: Uptime,
-    /// `resourceVersion` of the stored object, also if that cannot be read.
+    /// `resourceVersion` of the stored object. It is updated even if that version is unreadable.
     pub resource_version: String,
-    /// Counts all versions of the namespace.
+    /// The namespace's counter of memory, to which each version of this object is added.
     memory: Memory,
 }
 
@@ -86,7 +96,8 @@ impl From<Result<Object, Unreadable>> for Reading {
 }
 
 impl Entry {
-    /// `is_older`: the object existed before the first list, so sidecars may know it.
+    /// Creates an entry that still has to be rendered. `is_older` says that the object was in the first list, so that
+    /// sidecars may already have it.
     pub fn new(object: Object, unreadable: Option<Arc<str>>, is_older: bool, memory: &Memory) -> Self {
         let object = counted(object, memory);
         Self {
@@ -109,7 +120,7 @@ impl Entry {
         self.unreadable = None;
     }
 
-    /// Keeps the last readable version.
+    /// Records that the stored version cannot be parsed. The last readable version is still served.
     pub fn set_unreadable(&mut self, resource_version: &str, reason: Arc<str>) {
         resource_version.clone_into(&mut self.resource_version);
         self.unreadable = Some(reason);
@@ -119,7 +130,8 @@ impl Entry {
         self.unreadable.is_some()
     }
 
-    /// Takes a new result of rendering. Returns what streams are to be sent.
+    /// Stores the result of filling the object's template with the values of Secrets. Returns the transition to
+    /// publish, or `None` if sidecars need no event.
     pub fn set_rendered(&mut self, kind: ApiKind, rendered: Rendered) -> Option<Transition> {
         let was_incomplete = matches!(self.state, State::Partial(_) | State::Whole(_)) && !self.is_complete();
         let (state, missing_value) = match rendered {
@@ -144,7 +156,8 @@ impl Entry {
         ObjectVersion::new(object, self.memory.count(json))
     }
 
-    /// Reuses the current version if nothing differs.
+    /// Returns the version for the fully resolved `json`. Reuses the current version if neither the object nor the JSON
+    /// has changed.
     fn version(&self, json: Bytes) -> Arc<ObjectVersion> {
         match &self.state {
             State::Whole(version) if Arc::ptr_eq(&version.object, &self.object) && version.json == json => {
@@ -154,14 +167,17 @@ impl Entry {
         }
     }
 
-    /// All references are resolved. Streams are sent the version if more than metadata changed, or if a Secret was
-    /// rotated and the kind allows that.
+    /// Records `new`, a fully resolved version, as announced. Returns a transition if the object is new, if more than
+    /// its metadata has changed, or if a Secret was rotated and the kind pushes rotated Secrets.
+    ///
+    /// `was_incomplete` says that the object was served before, but [`Entry::is_complete`] was false.
     fn announce(&mut self, kind: ApiKind, new: Arc<ObjectVersion>, was_incomplete: bool) -> Option<Transition> {
         let lacks_key = self.missing_value.is_some();
         let announced = std::mem::replace(&mut self.announced, Announced::Version(Arc::clone(&new)));
         let (old, is_news) = match announced {
             Announced::Never => (None, true),
-            // The other operator may have sent a value that was removed from the Secret since.
+            // A referenced key is missing, but another operator process may have sent its value before it was removed
+            // from the Secret. Announcing this version would take that value away from sidecars.
             Announced::ByOthers(object) if lacks_key && !kind.is_remembered() && object.has_same_spec(&new.object) => {
                 self.announced = Announced::ByOthers(object);
                 return None;
@@ -182,8 +198,8 @@ impl Entry {
         is_news.then_some(Transition { old, listed: None, new: Some(new), withdraws_only: false })
     }
 
-    /// Not all references are resolved. Sidecars keep what they have, but apps that left the scopes lose the object
-    /// at once.
+    /// Handles an object whose references are not all resolved. Sidecars keep the version that they have, but apps that
+    /// have left the scopes lose the object at once. Returns a transition only if there are such apps.
     fn withdraw(&mut self) -> Option<Transition> {
         let old = match &self.announced {
             Announced::Never => return None,
@@ -213,13 +229,14 @@ impl Entry {
         Transition { old, listed: Some(listed), new: None, withdraws_only: false }
     }
 
-    /// Whether all sidecars in scope should have this version. False if references are unresolved, and if another
-    /// operator may have sent a value that the Secret has lacked since the first list.
+    /// Whether all sidecars in scope should have the current version. False while references are unresolved. Also false
+    /// if a referenced key has been missing since the first list, because another operator process may have sent its
+    /// value.
     pub fn is_complete(&self) -> bool {
         matches!(self.state, State::Whole(_)) && self.announced_version().is_some()
     }
 
-    /// `None` if this process never sent one.
+    /// The version that this process announced last; `None` if it has announced none.
     pub fn announced_version(&self) -> Option<&Arc<ObjectVersion>> {
         match &self.announced {
             Announced::Version(version) => Some(version),
@@ -227,11 +244,12 @@ impl Entry {
         }
     }
 
+    /// The version that this process announced last, if `app` is in its scopes.
     pub fn announced_to(&self, app: &AppId) -> Option<&Arc<ObjectVersion>> {
         self.announced_version().filter(|version| version.scopes.include(app))
     }
 
-    /// The versions that the entry itself needs.
+    /// The versions that the entry holds: the current one, and the last announced one if that differs.
     pub fn versions(&self) -> impl Iterator<Item = &Arc<ObjectVersion>> {
         let current = match &self.state {
             State::Whole(version) | State::Partial(version) => Some(version),
@@ -241,12 +259,13 @@ impl Entry {
         current.into_iter().chain(self.announced_version().filter(is_other))
     }
 
-    /// Memory of these versions.
+    /// Bytes of memory used by [`Entry::versions`] and by the object's variants for particular releases of daprd.
     pub fn size(&self) -> usize {
         let versions = self.versions().map(|version| &version.json);
         versions.chain(self.object.forms.iter().map(|form| &form.json)).map(old_versions::size).sum()
     }
 
+    /// Whether `app` is in the object's scopes.
     pub fn is_for(&self, app: &AppId) -> bool {
         self.object.scopes.include(app)
     }
@@ -258,8 +277,8 @@ impl Entry {
         unreadable.or_else(|| self.missing_value.clone().map(ObjectProblem::Unresolved)).or_else(invalid).or_else(newer)
     }
 
-    /// The current problem if it differs from the last reported one. Reports nothing while a Secret is being looked
-    /// up.
+    /// Returns a report if the object's problem has changed since the last report, and remembers it. The end of a
+    /// problem is not reported while a Secret is still being looked up.
     pub fn report(&mut self, kind: ApiKind, now: Uptime) -> Option<ProblemReport> {
         let problem = self.problem();
         if problem == self.reported || (problem.is_none() && self.state == State::Waiting) {
@@ -271,6 +290,7 @@ impl Entry {
     }
 }
 
+/// Adds the object's variants for particular releases of daprd to the counter `memory`.
 fn counted(mut object: Object, memory: &Memory) -> Arc<Object> {
     for form in &mut object.forms {
         form.json = memory.count(std::mem::take(&mut form.json));

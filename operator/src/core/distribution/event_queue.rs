@@ -1,32 +1,35 @@
-//! Events that wait for one stream.
+//! The queue of events that wait to be sent on one update stream of a sidecar.
 //!
-//! Up to `LIMIT` events or `BYTES` are kept in order. Beyond that an event is merged into the waiting one of the same
-//! object. A slow sidecar may thus miss intermediate states but never the last one, and the queue holds at most
-//! `LIMIT` events or one per object.
+//! Until the queue holds `LIMIT` events or `BYTES` bytes, every event is appended. Beyond that, a new event is merged
+//! into the last queued event of the same object, and appended only if there is none. A slow sidecar may thus miss
+//! intermediate states but never the last one, and a full queue grows by at most one event per object.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 
 use super::object_version::{Change, Event};
 
-/// More than a namespace usually changes of one kind while a sidecar is busy.
+/// Number of queued events at which merging begins. It is more than a namespace usually changes of one kind while a
+/// sidecar is busy.
 const LIMIT: usize = 64;
-/// Queues of sidecars that read at different times hold different versions, which may have 1.5 MiB each.
+/// Size of the queued JSON, in bytes, at which merging begins. A limit on the count is not enough: sidecars that read
+/// at different times keep different versions in memory, and each version may have 1.5 MiB.
 const BYTES: usize = 1 << 20;
 
 #[derive(Debug, Default)]
 pub struct EventQueue {
     events: VecDeque<Event>,
-    /// Size of the waiting versions.
+    /// Total size of the JSON of the queued events, in bytes.
     bytes: usize,
-    /// Number of events popped since the queue was last empty. `last` counts positions from there.
+    /// Number of events popped since the queue was last empty. Subtracting it from a position in `last` gives the index
+    /// in `events`.
     popped: u64,
-    /// Position of the last event of each object. Only kept while the queue is full.
+    /// Position of the last queued event of each object, by the object's name. Only maintained while the queue is full.
     last: Option<HashMap<Arc<str>, u64>>,
 }
 
 impl EventQueue {
-    /// Returns whether the event was merged into a waiting one.
+    /// Queues an event. Returns whether it was merged into an event that was already queued.
     pub fn push(&mut self, event: Event) -> bool {
         let is_full = self.events.len() >= LIMIT || self.bytes >= BYTES;
         self.bytes += event.version.json.len();
@@ -64,7 +67,7 @@ impl EventQueue {
         Some(event)
     }
 
-    /// Names of the objects that the events are about.
+    /// The name of the object of each queued event. A name may occur several times.
     pub fn names(&self) -> impl Iterator<Item = &str> {
         self.events.iter().map(|event| event.version.name())
     }
@@ -81,7 +84,7 @@ impl EventQueue {
 /// Merges two successive, undelivered changes of one object.
 fn then(first: Change, second: Change) -> Change {
     match (first, second) {
-        // Harmless if the sidecar never had the object, necessary if it had.
+        // A deletion is harmless if the sidecar never had the object, and necessary if it had.
         (_, Change::Deleted) => Change::Deleted,
         (Change::Created, Change::Updated) => Change::Created,
         (Change::Deleted | Change::Updated | Change::Created, _) => Change::Updated,

@@ -1,12 +1,13 @@
-//! The index of one namespace. Objects, Secrets, pods and sidecars go in; events for streams come out.
+//! The index of one namespace: its Dapr resources, the Secrets that they refer to, its pods and its sidecars.
 //!
-//! Every input returns [`Effects`]. Invariants:
+//! The index is a state machine. Changes from the API server and from sidecars go in, and [`Effects`] come out, such as
+//! events for the sidecars' update streams. Invariants:
 //!
 //! - A sidecar receives an event only if its app is in the object's scopes, or has just left them.
-//! - Only a deletion removes an object. A missing Secret, an object that can no longer be read and the end of a
-//!   watch do not.
+//! - Only a deletion removes an object. A missing Secret, an object that can no longer be read and the end of a watch
+//!   do not.
 //! - A change of metadata alone sends no event, and no version is sent twice.
-//! - The first list of a kind sends no events.
+//! - The operator's first list of a kind from the API server does not count as a change of its objects.
 //! - Any order of inputs that ends with the same objects ends with the same index.
 
 mod delivery;
@@ -51,36 +52,39 @@ impl Caller {
     }
 }
 
-/// Sidecars treat the same reply differently in these phases.
+/// Whether the calling sidecar is starting or already running. It treats the same list differently in each phase.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Phase {
-    /// Starting: loads what it gets.
+    /// The sidecar is starting, and loads whatever it gets.
     Start,
-    /// Running: compares what it gets with what it has loaded.
+    /// The sidecar is running. It compares the list with what it has loaded, and closes or reloads what differs.
     Running,
 }
 
+/// The result of a sidecar's list call.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Listing {
     /// The objects that the sidecar gets, sorted by name.
     Shown(Vec<Arc<ObjectVersion>>),
-    /// The first list, or a Secret, is still awaited.
+    /// There is no answer yet: the kind has not been listed from the API server, or a Secret is being fetched.
     Waiting,
-    /// This object was never completely resolved since the process started, so it is unknown which version the running
-    /// sidecar has. Any list could make it replace or close the object.
+    /// No list is safe to send. This process has never resolved all Secrets of this object, so it does not know which
+    /// version the running sidecar has. Any list could make the sidecar replace or close the object.
     Unresolved(ObjectKey),
 }
 
+/// The result of a sidecar's request for one object.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Found {
     Version(Arc<ObjectVersion>),
     /// The object cannot be served, for this reason.
     Refused(Arc<str>),
     Nothing,
-    /// The first list, or a Secret, is still awaited.
+    /// There is no answer yet: the kind has not been listed from the API server, or a Secret is being fetched.
     Waiting,
 }
 
+/// An event that was handed to the connection of `stream` at the time `now`.
 #[derive(Debug, Clone, Copy)]
 pub struct Sent<'a> {
     pub stream: StreamId,
@@ -88,10 +92,10 @@ pub struct Sent<'a> {
     pub now: Uptime,
 }
 
-/// Which resources have been listed once.
+/// Whether the initial list from the API server has arrived, for each kind and for pods.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Synced {
-    /// In the order of [`ApiKind::ALL`].
+    /// One flag for each kind, in the order of [`ApiKind::ALL`].
     pub kinds: [bool; ApiKind::ALL.len()],
     pub pods: bool,
 }
@@ -128,7 +132,7 @@ impl Index {
         effects
     }
 
-    /// Replaces all objects of `kind` by the result of a list.
+    /// Replaces all objects of `kind` by the result of a list from the API server.
     pub fn reset(&mut self, kind: ApiKind, stored: Vec<Stored>, now: Uptime) -> Effects {
         let mut effects = Effects::at(now);
         for name in self.objects.unlisted(kind, &stored) {
@@ -150,7 +154,8 @@ impl Index {
         self.observe_secrets(vec![(secret.to_owned(), observed)], now)
     }
 
-    /// Renders each object once, however many of these Secrets it refers to.
+    /// Stores the results of fetching Secrets, given by name, and fills the values into the objects that refer to them.
+    /// Each object is rendered only once, however many of these Secrets it refers to.
     pub fn observe_secrets(&mut self, observed: Vec<(String, SecretState)>, now: Uptime) -> Effects {
         let mut effects = Effects::at(now);
         let mut referrers = BTreeSet::new();
@@ -164,13 +169,13 @@ impl Index {
         effects
     }
 
-    /// Adds or updates a pod; `None` if Dapr is not enabled on it.
+    /// Adds or updates a pod. `None` removes it, because it is gone or Dapr is not enabled on it.
     pub fn apply_pod(&mut self, pod: &str, dapr_pod: Option<DaprPod>, now: Uptime) -> Effects {
         let changed = self.pods.apply(pod, dapr_pod);
         self.send_configurations(&changed, now)
     }
 
-    /// Replaces all pods by the result of a list.
+    /// Replaces all pods by the result of a list from the API server.
     pub fn reset_pods(&mut self, pods: BTreeMap<String, DaprPod>, now: Uptime) -> Effects {
         let changed = self.pods.reset(pods);
         if self.pods_synced {
@@ -183,6 +188,8 @@ impl Index {
         effects
     }
 
+    /// Registers a new update stream. For kinds that sidecars do not list again, the effects contain the events that
+    /// the sidecar has missed.
     pub fn subscribe(&mut self, kind: ApiKind, id: &SidecarId, stream: StreamId, now: Uptime) -> Effects {
         let mut effects = Effects::at(now);
         let was_connected = self.sidecars.get(id).is_some_and(|sidecar| sidecar.has_stream(kind));
@@ -194,7 +201,7 @@ impl Index {
         effects
     }
 
-    /// The events left in the stream's queue are lost.
+    /// Removes an update stream that has ended. The events that were still in its queue count as lost.
     pub fn unsubscribe(&mut self, kind: ApiKind, id: &SidecarId, stream: StreamId, now: Uptime) -> Effects {
         let mut effects = Effects::at(now);
         self.record_received(kind, id);
@@ -203,7 +210,7 @@ impl Index {
         effects
     }
 
-    /// To be called when an event was handed to the connection.
+    /// Records that an event has left its queue and was handed to the sidecar's connection.
     pub fn sent(&mut self, kind: ApiKind, id: &SidecarId, sent: Sent<'_>) {
         if kind.is_remembered()
             && let Some(sidecar) = self.sidecars.get_mut(id)
@@ -212,7 +219,8 @@ impl Index {
         }
     }
 
-    /// To be called if a connection ended without an orderly close.
+    /// Records that a connection ended without an orderly close. Events that were sent on it recently may be lost, and
+    /// are sent again.
     pub fn connection_broke(&mut self, id: &SidecarId, connection: u64, now: Uptime) -> Effects {
         let mut effects = Effects::at(now);
         if let Some(sidecar) = self.sidecars.get_mut(id) {
@@ -230,8 +238,8 @@ impl Index {
         self.sidecars.forget_deleted(now, |kind, name| objects.entries(kind).contains_key(name));
     }
 
-    /// Frees the memory of old versions that sidecars have. These sidecars are then served like those that come from
-    /// another replica.
+    /// Frees memory by forgetting which outdated versions sidecars have. For those objects, the sidecars are then
+    /// treated like ones that come from another replica, whose state is unknown.
     pub fn forget_old_versions(&mut self) {
         let objects = &self.objects;
         self.sidecars.forget_versions(|kind, version| {
@@ -240,7 +248,7 @@ impl Index {
         });
     }
 
-    /// Forgets sidecars that left long ago.
+    /// Forgets sidecars that have had no stream for several minutes.
     pub fn forget_idle_sidecars(&mut self, now: Uptime) {
         self.sidecars.forget_idle(now);
     }
@@ -249,12 +257,15 @@ impl Index {
         self.objects.is_empty() && self.pods.is_empty() && self.sidecars.is_empty()
     }
 
+    /// Whether the initial lists that are needed to serve `kind` have arrived. Configurations also need that of the
+    /// pods.
     fn is_ready(&self, kind: ApiKind) -> bool {
         self.objects.is_synced(kind) && (kind != ApiKind::Configuration || self.pods_synced)
     }
 
-    /// The Configuration that the sidecar requested, or the one that the pods of its app agree on. A request that may
-    /// come from a former sidecar at the same address only counts while a pod names that Configuration.
+    /// The name of the sidecar's Configuration: the one that it requested, or else the one that all pods of its app
+    /// name. If the request may have come from an earlier sidecar at the same address, it counts only while a pod of
+    /// the app names that Configuration.
     fn configuration_of(&self, id: &SidecarId) -> Option<&str> {
         let requested = self.sidecars.get(id).and_then(|sidecar| {
             let is_valid = |name: &&str| !sidecar.is_inherited() || self.pods.is_named(&id.app_id, name);

@@ -1,4 +1,5 @@
-//! What sidecars receive: versions of objects, and events about them.
+//! The units in which Dapr resources are sent to sidecars: one version of an object as ready-made JSON, and an event
+//! that announces its creation, update or deletion on a stream.
 
 use std::fmt;
 use std::sync::Arc;
@@ -13,10 +14,10 @@ use crate::core::encoding::object::{Object, Scopes};
 #[derive(Clone, PartialEq, Eq)]
 pub struct ObjectVersion {
     pub object: Arc<Object>,
-    /// The scopes of `object`, or fewer: apps that left the scopes lose the object even while a newer version waits
-    /// for its Secrets.
+    /// The apps that may have this version: the scopes of `object`, or a subset of them. Apps that leave the scopes
+    /// lose the object at once, even while the newer version still waits for its Secrets.
     pub scopes: Scopes,
-    /// As in the reply to a list call.
+    /// The object's JSON as it appears in the reply to a list call, including `kind` and `apiVersion`.
     pub json: Bytes,
 }
 
@@ -25,7 +26,8 @@ impl ObjectVersion {
         Arc::new(Self { object: Arc::clone(object), scopes: object.scopes.clone(), json })
     }
 
-    /// What a sidecar of this version gets.
+    /// The JSON for a sidecar of this release of daprd: the object's variant for that release if it has one, or else
+    /// `json`.
     pub fn json_for(&self, version: SidecarVersion) -> Bytes {
         self.object.form(version).map_or(&self.json, |form| &form.json).clone()
     }
@@ -45,10 +47,10 @@ impl fmt::Debug for ObjectVersion {
 /// The type of an event, from the view of one sidecar.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Change {
-    /// Created, or now in scope.
+    /// The object was created, or the sidecar's app has entered its scopes.
     Created,
     Updated,
-    /// Deleted, or no longer in scope.
+    /// The object was deleted, or the sidecar's app has left its scopes.
     Deleted,
 }
 

@@ -1,7 +1,8 @@
-//! Limits the memory for old versions of objects.
+//! Limits the memory that superseded versions of objects occupy.
 //!
-//! All connections share the memory of a version, which is freed when the last one has sent it. A sidecar that does not
-//! read keeps every version that it was sent. So a namespace whose objects change could need any amount of memory.
+//! All connections share the buffer of a version, which is freed when the last one has sent it. A sidecar that stops
+//! reading keeps these buffers alive, so a namespace whose objects keep changing could use any amount of memory. This
+//! module counts that memory, and finds the connections to close when it exceeds the [`Limits`].
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,25 +13,28 @@ use bytes::Bytes;
 
 use crate::core::Uptime;
 
-/// Memory of a version besides its JSON: name, scopes, allocations.
+/// Estimated bytes that a version needs besides its JSON, for its name, scopes and allocations.
 const OVERHEAD: usize = 1 << 10;
 
-/// The memory that [`Memory`] counts for a buffer.
+/// The bytes that [`Memory`] counts for a buffer: its length plus a fixed overhead.
 pub fn size(buffer: &Bytes) -> usize {
     buffer.len() + OVERHEAD
 }
 
-/// Counts the memory of buffers until their last clone is dropped, also by the HTTP/2 library.
+/// A shared counter of the bytes in live buffers. A buffer counts until its last clone is dropped, including the clones
+/// that the HTTP/2 library holds.
 #[derive(Debug, Clone, Default)]
 pub struct Memory(Arc<AtomicUsize>);
 
+/// The owner of a counted buffer. Dropping it subtracts the buffer from the counter.
 struct Counted {
     buffer: Bytes,
     memory: Memory,
 }
 
 impl Memory {
-    /// Clones and slices of the result count once.
+    /// Adds `buffer` to the counter, and returns a handle that subtracts it again when its last clone or slice is
+    /// dropped.
     pub fn count(&self, buffer: Bytes) -> Bytes {
         self.0.fetch_add(size(&buffer), Ordering::Relaxed);
         Bytes::from_owner(Counted { buffer, memory: self.clone() })
@@ -53,26 +57,27 @@ impl Drop for Counted {
     }
 }
 
-/// Limits for the old versions of one namespace.
+/// Limits on the memory that superseded versions may use in one namespace.
 #[derive(Debug, Clone, Copy)]
 pub struct Limits {
-    /// Bytes up to which every message may remain unread.
+    /// Soft limit in bytes. Up to this, sidecars may take any time to read their messages.
     pub tolerated: usize,
-    /// Time to read a message above `tolerated`.
+    /// How long a sidecar may leave a message unread while the memory exceeds `tolerated`.
     pub read_limit: Duration,
-    /// Bytes above which no message may remain unread.
+    /// Hard limit in bytes. Above this, every connection with an unread message is closed at once.
     pub most: usize,
 }
 
 impl Default for Limits {
-    /// Sidecars that read keep at most the versions of the last seconds.
+    /// Sidecars that keep reading hold only the versions of the last few seconds, so these limits are meant for stalled
+    /// ones.
     fn default() -> Self {
         Self { tolerated: 64 << 20, read_limit: Duration::from_secs(30), most: 512 << 20 }
     }
 }
 
 impl Limits {
-    /// How long a message may remain unread while old versions need this many bytes. `None`: for ever.
+    /// How long a message may remain unread while superseded versions use `bytes` bytes. `None` means no limit.
     pub fn time_to_read(&self, bytes: usize) -> Option<Duration> {
         if bytes <= self.tolerated {
             None
@@ -84,15 +89,17 @@ impl Limits {
     }
 }
 
-/// Messages that were passed to connections and not sent yet, oldest first. `C` closes a connection.
+/// The messages that were handed to connections and are not sent yet, oldest first. `C` is a handle with which the
+/// caller can close a message's connection.
 #[derive(Debug, Default)]
 pub struct Unsent<C> {
+    /// The number of the most recently added message.
     last: u64,
     messages: BTreeMap<u64, (Uptime, C)>,
 }
 
 impl<C: Clone> Unsent<C> {
-    /// Returns a number for [`Unsent::remove`].
+    /// Records an unsent message of `connection`. Returns the number to pass to [`Unsent::remove`] once it is sent.
     pub fn add(&mut self, connection: C, now: Uptime) -> u64 {
         self.last += 1;
         self.messages.insert(self.last, (now, connection));
@@ -103,7 +110,7 @@ impl<C: Clone> Unsent<C> {
         self.messages.remove(&number);
     }
 
-    /// The connection of each message that is at least as old as `limit`.
+    /// The connection of each message that has been unsent for at least `limit`.
     pub fn overdue(&self, limit: Duration, now: Uptime) -> Vec<C> {
         let overdue = self.messages.values().take_while(|(since, _)| now.saturating_sub(*since) >= limit);
         overdue.map(|(_, connection)| connection.clone()).collect()

@@ -1,10 +1,10 @@
-//! Decides when a Secret is fetched, and what the result means.
+//! Schedules the requests for the Secrets that Dapr resources refer to, and interprets their answers.
 //!
-//! Pure: events and times go in, [`Action`]s come out. Invariants:
+//! This is a pure state machine: an [`Event`] and the time go in, and [`Action`]s come out. Invariants:
 //!
-//! - No Secret blocks others: the requests of a namespace are limited, and only part of them may be retries.
+//! - No Secret blocks others: each namespace has a limit of requests in flight, and only half of them may be retries.
 //! - A Secret that could not be read in time counts as missing, but fetching continues.
-//! - Secrets without a reference are neither fetched nor remembered.
+//! - Secrets that no object refers to are neither fetched nor remembered.
 
 mod answer;
 mod namespace_requests;
@@ -24,22 +24,23 @@ use crate::core::encoding::object::ObjectKey;
 pub use answer::{Answer, FetchOutcome};
 pub use namespace_requests::AT_ONCE_OF_NAMESPACE;
 
-/// Concurrent requests of all namespaces together.
+/// Max requests in flight, over all namespaces.
 pub const AT_ONCE: usize = 64;
-/// Concurrent retries. The rest is left for first requests.
+/// Max retries in flight, over all namespaces. The remaining slots are reserved for first attempts.
 const RETRIES_AT_ONCE: usize = AT_ONCE / 2;
-/// Limit of a first request. After that the Secret counts as missing. Sidecars wait 5 s for a reply.
+/// Timeout of the first attempt to fetch a Secret. After it, the Secret counts as missing until a retry succeeds. It is
+/// shorter than the 5 s that a sidecar waits for its reply.
 pub const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
-/// Limit from the first reference on, because requests may have to wait for others.
+/// Time from queueing the first attempt until the Secret counts as missing. It bounds the wait behind other requests.
 pub const SEARCH_TIMEOUT: Duration = Duration::from_secs(10);
-/// Limit of a retry, for a slow API server.
+/// Timeout of a retry. It is longer than that of the first attempt, to allow for a slow API server.
 const RETRY_ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
-/// Pauses before retries. Up to half of a pause is cut at random. Refused requests are repeated after the longest one,
-/// because permissions may be granted later.
+/// Backoff between retries. Jitter shortens each delay by up to half. A refused request is repeated after the longest
+/// delay, because the permission may be granted later.
 const BACKOFF: Backoff = Backoff { first: Duration::from_secs(1), longest: Duration::from_mins(1) };
 
-/// Whether a Secret contains the key of the certificate authority or a release of Helm, and so the values of its chart.
-/// No sidecar gets their content. `own` is the control plane's namespace.
+/// Whether the Secret is one whose content no sidecar may get: the trust bundle with the key of the certificate
+/// authority, or a Helm release, which contains the values of its chart. `own` is the control plane's namespace.
 pub fn is_reserved(secret: &ObjectKey, own: &Namespace) -> bool {
     let holds_authority = secret.name == "dapr-trust-bundle" && secret.namespace == *own;
     holds_authority || secret.name.starts_with("sh.helm.release.")
@@ -49,23 +50,23 @@ pub fn is_reserved(secret: &ObjectKey, own: &Namespace) -> bool {
 pub enum Event {
     /// An object refers to the Secret.
     Wanted(ObjectKey),
-    /// No object refers to it any more.
+    /// No object refers to the Secret any more.
     Released(ObjectKey),
-    /// The Secret has this `resourceVersion` now, or was deleted (`None`).
+    /// The watch reports a new `resourceVersion` of the Secret, or its deletion (`None`).
     Changed(ObjectKey, Option<String>),
-    /// The existing Secrets of a namespace with their `resourceVersion`.
+    /// The watch has listed the Secrets of a namespace. The map has the `resourceVersion` of each, by name.
     Listed(Namespace, BTreeMap<String, String>),
-    /// The Secrets of a namespace cannot be watched: fetch them again.
+    /// It is time to fetch the referenced Secrets of a namespace again, because the operator may not watch them.
     Polled(Namespace),
     /// The answer to the request with this number.
     Answered(u64, Answer),
-    /// A timer ran out.
+    /// The time that [`SecretFetches::wake_at`] returned has come.
     Woken,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Action {
-    /// Request the Secret. The answer must arrive within `limit`.
+    /// Request the Secret with the timeout `limit`, and report the result as [`Event::Answered`] with this `number`.
     Fetch {
         number: u64,
         secret: ObjectKey,
@@ -73,8 +74,9 @@ pub enum Action {
     },
     /// Abort the request with this number.
     Cancel(u64),
-    /// Pass the state on to the index.
+    /// Pass the Secret's state to the index of its namespace, which fills the values into the resources.
     Observe(ObjectKey, SecretState),
+    /// Count a finished request in the metrics.
     Count(FetchOutcome),
     /// Watch the metadata of the Secrets in a namespace.
     Watch(Namespace),
@@ -95,9 +97,9 @@ pub enum SecretStatus {
     Unknown,
     Found,
     Missing,
-    /// Not allowed, or no valid name.
+    /// The operator may not read the Secret, or its name is invalid.
     Refused,
-    /// No answer in time.
+    /// The API server has given no usable answer in time.
     Late,
 }
 
@@ -107,6 +109,8 @@ impl SecretStatus {
     }
 }
 
+/// Where the fetching of one Secret stands. `place` is its position in its namespace's queue, `number` identifies the
+/// request in flight, and `Pausing` is the backoff before a retry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Stage {
     Idle,
@@ -115,7 +119,7 @@ enum Stage {
     Pausing { until: Instant },
 }
 
-/// The new `resourceVersion`, `None` after a deletion.
+/// A change that the watch reported: the Secret's new `resourceVersion`, or `None` for a deletion.
 #[derive(Debug)]
 struct ChangedTo(Option<String>);
 
@@ -130,7 +134,7 @@ struct Entry {
     last_failure: String,
     /// A change that was reported while the Secret was being fetched.
     changed_meanwhile: Option<ChangedTo>,
-    /// When the Secret counts as missing; `None` once that happened.
+    /// The deadline after which the Secret counts as missing. `None` once it has passed, or an answer has arrived.
     overdue_at: Option<Instant>,
 }
 
@@ -138,21 +142,23 @@ struct Entry {
 pub struct SecretFetches {
     entries: BTreeMap<ObjectKey, Entry>,
     by_namespace: BTreeMap<Namespace, NamespaceRequests>,
-    /// Namespaces with queued Secrets, in the order of their turns.
+    /// The round robin of namespaces that have queued requests.
     waiting_namespaces: VecDeque<Namespace>,
-    /// Open requests by number.
+    /// The Secret of each request in flight, by the request's number.
     open: BTreeMap<u64, ObjectKey>,
     open_retries: usize,
     /// Number of Secrets that cannot be read.
     missing: usize,
-    /// May contain timers that are no longer needed.
+    /// Pending deadlines and ends of backoffs, earliest first. Obsolete timers are not removed, and expire without
+    /// effect.
     timers: BTreeSet<(Instant, ObjectKey)>,
     next_number: u64,
     actions: Vec<Action>,
 }
 
 impl SecretFetches {
-    /// `fraction`: a random number from 0 to 1.
+    /// Processes one event, and returns the actions for the caller to carry out. `fraction` is a random number from 0
+    /// to 1, for the jitter of the backoff.
     pub fn step(&mut self, now: Instant, event: Event, fraction: f64) -> Vec<Action> {
         match event {
             Event::Wanted(secret) => self.want(now, &secret),
@@ -223,8 +229,9 @@ impl SecretFetches {
         }
     }
 
-    /// The index refers to another key, or it forgot the data with the last reference and has a new one. It waits for
-    /// an answer in both cases.
+    /// Handles [`Event::Wanted`] for a Secret that is already tracked. Either an object refers to a further key, or the
+    /// index dropped the data with the last reference and now has a new one. In both cases the index waits for an
+    /// answer, so a request is queued without backoff, unless one is already queued or in flight.
     fn want_again(&mut self, now: Instant, secret: &ObjectKey) {
         let Some(entry) = self.entries.get_mut(secret) else { return };
         match entry.stage {
@@ -262,7 +269,8 @@ impl SecretFetches {
         }
     }
 
-    /// Fetches the Secret if `version` is new.
+    /// Fetches the Secret again if `version` differs from the known one. If a request is in flight, the comparison
+    /// waits for its answer.
     fn changed(&mut self, now: Instant, secret: &ObjectKey, version: Option<String>) {
         let Some(entry) = self.entries.get_mut(secret) else { return };
         let is_known = match entry.status {
@@ -277,8 +285,8 @@ impl SecretFetches {
         }
     }
 
-    /// Fetches the Secret unless that is already under way. A pause before a retry is kept, or changes of an
-    /// unreadable Secret would cause a request each.
+    /// Queues a request for the Secret, unless one is already queued or in flight. A running backoff is not cut short,
+    /// because otherwise each change of an unreadable Secret would cause a request.
     fn fetch(&mut self, now: Instant, secret: &ObjectKey) {
         let Some(entry) = self.entries.get_mut(secret) else { return };
         if entry.stage == Stage::Idle && is_subdomain(&secret.name) {
@@ -320,7 +328,7 @@ impl SecretFetches {
         }
     }
 
-    /// Starts as many requests as the limits allow. Namespaces take turns.
+    /// Starts as many queued requests as the limits allow, in a round robin over the namespaces.
     fn start_requests(&mut self, now: Instant) {
         let mut passed_over = 0;
         while self.open.len() < AT_ONCE
@@ -377,7 +385,7 @@ impl SecretFetches {
             Verdict::Refused(reason) => (SecretState::Refused(reason), None),
             Verdict::Retry { after, reason } => {
                 entry.failures += 1;
-                // Up to half of the pause is cut.
+                // The server's retry-after is doubled, because the jitter removes up to half of the delay.
                 let backoff = BACKOFF.after(entry.failures).max(after.saturating_mul(2));
                 let until = now + pause(backoff.min(BACKOFF.longest));
                 entry.last_failure = reason;
@@ -400,7 +408,8 @@ impl SecretFetches {
         }
     }
 
-    /// Passes the new state on; logs it if it changed.
+    /// Emits the Secret's new state for the index. Also emits a log line if the status has changed, except when a
+    /// Secret is found as expected at its first lookup.
     fn set_state(&mut self, secret: &ObjectKey, state: SecretState) {
         let Some(entry) = self.entries.get_mut(secret) else { return };
         let (status, reason) = match &state {

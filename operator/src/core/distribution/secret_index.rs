@@ -1,7 +1,7 @@
 //! Values of the Secrets that objects of one namespace refer to.
 //!
-//! Holds only the referenced keys. If a key or Secret vanishes, its last value stays, because sidecars close a
-//! component that loses a value (docs/compatibility/operator.md#missing-secrets). `Debug` shows no values.
+//! Only the referenced keys are kept. If a key or Secret is deleted, its last value is still served, because sidecars
+//! close a component that loses a value (docs/compatibility/operator.md#missing-secrets). `Debug` shows no values.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -22,9 +22,9 @@ pub type Referrer = (ApiKind, Arc<str>);
 pub enum SecretState {
     Data(SecretData),
     Missing,
-    /// Not allowed, or no valid name. With the reason.
+    /// The operator may not read the Secret, or its name is invalid. Contains the reason.
     Refused(String),
-    /// No answer in time; fetching continues.
+    /// The API server has not answered in time. Fetching continues.
     Late,
 }
 
@@ -39,7 +39,7 @@ impl fmt::Debug for SecretState {
     }
 }
 
-/// The result of the last fetch.
+/// The result of the last fetch of a Secret, without its data.
 #[derive(Clone, Default, PartialEq, Eq)]
 enum Fetched {
     #[default]
@@ -48,26 +48,29 @@ enum Fetched {
     Nothing(Absence),
 }
 
+/// The state of one referenced key of a Secret.
 #[derive(PartialEq, Eq)]
 enum Key {
-    /// Referenced, but the Secret was not fetched since.
+    /// The Secret has not been fetched since the key was first referenced. List calls of sidecars wait for it.
     Unread,
-    /// Like `Unread`, but no list waits for it any longer.
+    /// Like `Unread`, but the fetch has timed out, so list calls no longer wait.
     Late,
     Absent,
     Value {
         value: Vec<u8>,
+        /// False if the key was removed from the Secret, and `value` is its last known value.
         is_current: bool,
     },
 }
 
-/// A Secret with at least one reference.
+/// A Secret that at least one object refers to.
 #[derive(Default)]
 struct ReferencedSecret {
     fetched: Fetched,
     keys: BTreeMap<String, Key>,
     /// Number of objects that refer to each key.
     users: BTreeMap<String, usize>,
+    /// The keys that each object refers to.
     referrers: BTreeMap<Referrer, BTreeSet<String>>,
 }
 
@@ -79,8 +82,8 @@ pub struct SecretIndex {
 }
 
 impl SecretIndex {
-    /// Sets the keys of `secret` that `referrer` refers to. Returns whether the Secret must be fetched. Always
-    /// false for an invalid name.
+    /// Sets the keys of `secret` that `referrer` refers to. Returns whether the Secret must be fetched, because it or
+    /// one of the keys was not referenced before. An invalid name of a Secret is ignored, and gives false.
     pub fn refer(&mut self, referrer: &Referrer, secret: &str, keys: BTreeSet<String>) -> bool {
         if !is_subdomain(secret) {
             return false;
@@ -98,7 +101,8 @@ impl SecretIndex {
         is_wanted
     }
 
-    /// Returns whether no reference to `secret` is left.
+    /// Removes the references of `referrer` to `secret`. Returns whether they were the last, in which case the Secret
+    /// is forgotten.
     pub fn release(&mut self, referrer: &Referrer, secret: &str) -> bool {
         if let Some(names) = self.names.get_mut(referrer) {
             names.remove(secret);
@@ -117,7 +121,8 @@ impl SecretIndex {
         is_unused
     }
 
-    /// Returns the objects that may have to be rendered again.
+    /// Stores the result of fetching a Secret. Returns the objects that refer to a changed key, whose JSON may have to
+    /// be rendered again.
     pub fn observe(&mut self, secret: &str, observed: SecretState) -> Vec<Referrer> {
         let Some(known) = self.by_name.get_mut(secret) else {
             return Vec::new();
@@ -126,7 +131,7 @@ impl SecretIndex {
             SecretState::Data(data) => known.set_data(data),
             SecretState::Missing => known.set_absence(Absence::Secret),
             SecretState::Refused(reason) => known.set_absence(Absence::Refused(reason.into())),
-            // Known values stay. The answer is still awaited.
+            // An earlier fetch has had a result, which stays valid while this answer is awaited.
             SecretState::Late if known.fetched != Fetched::NotYet => known.give_up_unread(),
             SecretState::Late => known.set_absence(Absence::Late),
         };
@@ -188,7 +193,7 @@ impl ReferencedSecret {
         }
     }
 
-    /// Returns the keys that changed.
+    /// Stores the values of the referenced keys. Returns the keys whose lookup may now give another result.
     fn set_data(&mut self, mut data: SecretData) -> BTreeSet<String> {
         let mut changed = self.set_fetched(Fetched::Data);
         for (name, known) in &mut self.keys {
@@ -205,12 +210,13 @@ impl ReferencedSecret {
         changed
     }
 
-    /// Returns the keys that changed.
+    /// Records why the Secret has no data, and keeps the known values. Returns all keys if that reason is new, or else
+    /// none.
     fn set_absence(&mut self, absence: Absence) -> BTreeSet<String> {
         self.set_fetched(Fetched::Nothing(absence))
     }
 
-    /// Returns all keys if the result is new.
+    /// Stores the result of a fetch. Returns all referenced keys if it differs from the previous result, or else none.
     fn set_fetched(&mut self, fetched: Fetched) -> BTreeSet<String> {
         if self.fetched == fetched {
             return BTreeSet::new();
@@ -219,7 +225,7 @@ impl ReferencedSecret {
         self.keys.keys().cloned().collect()
     }
 
-    /// Lists no longer wait for keys that were added lately. Returns these.
+    /// Marks all `Unread` keys as `Late`, so that list calls no longer wait for them. Returns those keys.
     fn give_up_unread(&mut self) -> BTreeSet<String> {
         let mut late = BTreeSet::new();
         for (name, key) in self.keys.iter_mut().filter(|(_, key)| **key == Key::Unread) {
@@ -322,7 +328,7 @@ mod tests {
         assert_eq!(secrets.look_up("s", "l"), Lookup::Absent(Absence::Key));
     }
 
-    /// Namespaces share the task that fills the index, and the one that fetches Secrets.
+    /// Speed matters, because all namespaces share the task that fills the index, and the one that fetches Secrets.
     #[test]
     fn thousands_of_references_to_keys_of_one_secret_take_little_time() {
         let (mut secrets, begun) = (SecretIndex::default(), testkit::clock::ThreadTime::now());

@@ -1,26 +1,29 @@
-//! Tells the release of a sidecar, which sends none, from the tag of its image and from its user agent
-//! (docs/compatibility/operator.md#versions-of-sidecars).
+//! Infers a sidecar's release of daprd. Sidecars do not send it, so it is derived from the tag of the image, and from
+//! the version of grpc-go in the user agent (docs/compatibility/operator.md#versions-of-sidecars).
 
-/// The releases that need different forms of an object.
+/// The groups of daprd releases that need different variants (*forms*) of an object.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SidecarVersion {
-    /// Exits on OTel headers as a list and on a textual OTel timeout.
+    /// daprd 1.16, which exits if a Configuration has `otel.headers` as a list or `otel.timeout` as a string.
     V1_16,
-    /// Also 1.17. Ignores `requires` of a WorkflowAccessPolicy.
+    /// daprd 1.17 and 1.18. The latter ignores the condition `requires` of a WorkflowAccessPolicy.
     V1_18,
-    /// Skips a WorkflowAccessPolicy that exceeds the limits of its CRD.
+    /// daprd 1.19, which skips a whole WorkflowAccessPolicy if it exceeds the limits of that release's CRD.
     V1_19,
     Later,
     Unknown,
 }
 
-/// grpc-go of 1.17.0. Later patch releases of 1.16 have newer versions too.
+/// Major and minor version of grpc-go in daprd 1.17.0. An older grpc-go proves 1.16. A newer one proves nothing,
+/// because patch releases of 1.16 have raised it too.
 const GRPC_OF_1_17: (u32, u32) = (1, 78);
-/// grpc-go of 1.19.0. Later patch releases of 1.18 may have it too.
+/// Major and minor version of grpc-go in daprd 1.19.0. An older grpc-go proves an earlier release. This one proves
+/// nothing, because patch releases of 1.18 may have it too.
 const GRPC_OF_1_19: (u32, u32) = (1, 83);
 
 impl SidecarVersion {
-    /// For a sidecar that requests policies, as none before 1.18 does.
+    /// Classifies the image tag of a sidecar that requests WorkflowAccessPolicies. No release before 1.18 requests
+    /// them, so all tags up to 1.18 give `V1_18`.
     pub fn of_tag(tag: Option<&str>) -> Self {
         match tag.and_then(numbers) {
             Some((1, ..=18)) => Self::V1_18,
@@ -30,7 +33,7 @@ impl SidecarVersion {
         }
     }
 
-    /// A version whose forms are safe for sidecars of both.
+    /// Combines two candidates for a sidecar's version into one whose forms of objects are safe for both.
     #[must_use]
     pub fn or(self, other: Self) -> Self {
         match (self, other) {
@@ -41,7 +44,8 @@ impl SidecarVersion {
     }
 }
 
-/// `None` if neither the tag of its image nor its user agent tells.
+/// Whether the sidecar is daprd 1.16 or older. The image tag decides if it is a version, or else the user agent.
+/// Returns `None` if neither is conclusive.
 pub fn is_1_16(tag: Option<&str>, user_agent: &str) -> Option<bool> {
     match tag.and_then(numbers) {
         Some((1, minor)) => Some(minor <= 16),
@@ -49,11 +53,12 @@ pub fn is_1_16(tag: Option<&str>, user_agent: &str) -> Option<bool> {
     }
 }
 
-/// Whether the user agent proves it, whatever the tag says.
+/// Whether the version of grpc-go in the user agent proves a release before 1.19, whatever the image tag says.
 pub fn is_before_1_19(user_agent: &str) -> bool {
     grpc(user_agent).is_some_and(|version| version < GRPC_OF_1_19)
 }
 
+/// Major and minor version of grpc-go in a user agent.
 fn grpc(user_agent: &str) -> Option<(u32, u32)> {
     user_agent.split_whitespace().find_map(|word| word.strip_prefix("grpc-go/")).and_then(numbers)
 }
@@ -64,7 +69,7 @@ pub fn tag(image: &str) -> Option<&str> {
     last.split_once(':').map(|(_, tag)| tag)
 }
 
-/// Major and minor version of `1.16.19-mariner` or `v1.17`.
+/// Parses major and minor version from a text such as `1.16.19-mariner` or `v1.17`.
 fn numbers(version: &str) -> Option<(u32, u32)> {
     let mut numbers = version.strip_prefix('v').unwrap_or(version).split(['.', '-']).map(str::parse::<u32>);
     match (numbers.next(), numbers.next()) {

@@ -1,9 +1,10 @@
-//! What each sidecar of a namespace has, as far as the operator knows.
+//! Tracks the sidecars of a namespace: their update streams, and which objects each has, as far as the operator knows.
 //!
-//! Sidecars do not report what they have loaded. For Configurations, HTTPEndpoints and Resiliencies, which they
-//! neither poll nor list after a lost stream, this module remembers what each sidecar received: lists at its start,
-//! then events. A repeated event restarts some sidecars, and a lost event never comes again. So an event counts as
-//! received once the connection outlived it by a minute. If the connection breaks earlier, the event is sent again.
+//! Sidecars do not report what they have loaded. They neither poll Configurations, HTTPEndpoints and Resiliencies, nor
+//! list them after a lost stream. For these kinds, this module remembers what each sidecar was sent: lists at its
+//! start, then events. A repeated event restarts some sidecars, and a sidecar never recovers a lost event by itself. So
+//! an event counts as received once its connection has stayed up for another minute. If the connection breaks earlier,
+//! the event is sent again.
 
 mod sidecar;
 mod timeline;
@@ -18,20 +19,21 @@ use crate::core::api_kind::ApiKind;
 
 pub use sidecar::{Sidecar, SidecarCopy, SidecarId, StreamId};
 
-/// When a sidecar without streams is forgotten. Sidecars reconnect within a minute.
+/// How long a sidecar without streams is remembered. Sidecars reconnect within a minute.
 pub const FORGOTTEN_AFTER: Duration = Duration::from_mins(5);
-/// Number of sidecars without streams that are remembered in one namespace. The oldest are forgotten first.
+/// Max number of sidecars without streams that are remembered in one namespace. The oldest are forgotten first.
 const REMEMBERED: usize = 4096;
 
 #[derive(Debug, Default)]
 pub struct Sidecars {
     sidecars: BTreeMap<SidecarId, Sidecar>,
-    /// With the time since when they have no stream, oldest first.
+    /// The sidecars that became idle (without any stream) and when, oldest first. An entry stays here even if its
+    /// sidecar reconnects, and is then ignored when it expires.
     idle: VecDeque<(Uptime, SidecarId)>,
 }
 
 impl Sidecars {
-    /// Adds the sidecar if it is unknown.
+    /// Returns the record of a sidecar, and creates it if the sidecar is unknown.
     pub fn get_or_add(&mut self, id: &SidecarId, now: Uptime) -> &mut Sidecar {
         self.forget_idle(now);
         if !self.sidecars.contains_key(id) {
@@ -52,7 +54,8 @@ impl Sidecars {
         self.sidecars.iter()
     }
 
-    /// Called when an object is resolved or deleted, which connected sidecars learn by an event.
+    /// Forgets which sidecars started with an unresolved version of this object. Called when its Secrets are resolved
+    /// or it is deleted, which connected sidecars learn by an event.
     pub fn forget_unresolved(&mut self, kind: ApiKind, name: &Arc<str>) {
         for sidecar in self.sidecars.values_mut() {
             sidecar.forget_unresolved(kind, name);
@@ -66,7 +69,8 @@ impl Sidecars {
         }
     }
 
-    /// Frees the memory of deleted objects that no sidecar needs any more. `exists`: whether an object is stored.
+    /// Frees the memory of deleted objects that no sidecar needs any more. `exists` says whether the object of a given
+    /// kind and name is still in the index.
     pub fn forget_deleted(&mut self, now: Uptime, exists: impl Fn(ApiKind, &str) -> bool) {
         for sidecar in self.sidecars.values_mut() {
             sidecar.forget_deleted(now, &exists);

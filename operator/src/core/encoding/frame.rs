@@ -1,8 +1,8 @@
-//! gRPC messages of the operator's API as bytes.
+//! Encodes the replies and events of the operator's gRPC API by hand, so that large objects need not be copied.
 //!
-//! A reply is `1: repeated bytes` or `1: bytes`, an event is `1: bytes, 2: type`; the bytes are one object as JSON.
-//! All replies and streams share the JSON of a large object. A small one is copied, so that its message needs a single
-//! frame of HTTP/2.
+//! In Protobuf terms, a reply has field 1 as `bytes` or `repeated bytes`. An event has field 1 as `bytes`, and its type
+//! in field 2. Each `bytes` value is one object as JSON. All replies and streams share the buffer of a large object. A
+//! small object is copied, so that its message fits into a single HTTP/2 frame.
 
 use std::collections::VecDeque;
 use std::sync::LazyLock;
@@ -15,15 +15,17 @@ use crate::core::api_kind::{ApiKind, Served as _};
 use crate::core::distribution::object_version::{Change, Event};
 use crate::core::distribution::old_versions::Memory;
 
-/// Tag of field 1, length-delimited.
+/// Protobuf tag of field 1 (length-delimited), which holds an object's JSON.
 const OBJECT: u8 = 0x0a;
-/// Tag of field 2, varint.
+/// Protobuf tag of field 2 (varint), which holds an event's type.
 const TYPE: u8 = 0x10;
-/// Bytes before a gRPC message: compression flag and length.
+/// Size of the prefix of a gRPC message, in bytes: the compression flag and the length.
 const HEAD: usize = 5;
-/// Small objects are combined into chunks of this size (the default frame of HTTP/2). Larger ones are not copied.
+/// Small objects are copied together into chunks of up to this many bytes, the default size of an HTTP/2 frame. Larger
+/// objects are not copied.
 const CHUNK: usize = 16 << 10;
-/// Bytes at the start of an object's JSON that events leave out, in the order of [`ApiKind::ALL`].
+/// For each kind, in the order of [`ApiKind::ALL`], the length of the prefix with `kind` and `apiVersion` that events
+/// cut from an object's JSON.
 static TYPE_LENGTHS: LazyLock<[usize; ApiKind::ALL.len()]> =
     LazyLock::new(|| ApiKind::ALL.map(|kind| kind.type_prefix().len()));
 
@@ -34,7 +36,8 @@ pub struct Chunks {
     memory: Memory,
 }
 
-/// Also returns the size of the message in bytes. `memory` counts copies.
+/// Builds the reply that contains `objects`. Returns its chunks, and the size of the Protobuf message in bytes. Chunks
+/// that are copied are added to the counter `memory`.
 pub fn reply(objects: impl Iterator<Item = Bytes>, memory: Memory) -> (Chunks, usize) {
     let mut parts = VecDeque::from([Bytes::new()]);
     let mut size = 0;
@@ -49,8 +52,8 @@ pub fn reply(objects: impl Iterator<Item = Bytes>, memory: Memory) -> (Chunks, u
     (Chunks { parts, memory }, size)
 }
 
-/// The only object of a list that a running sidecar must not apply. No sidecar can decode it, so it ignores the list and
-/// logs `reason` (docs/compatibility/operator.md#lists-that-must-not-be-applied).
+/// Builds a placeholder object that no sidecar can decode. A list with this as its only object makes a running sidecar
+/// ignore the list and log `reason` (docs/compatibility/operator.md#lists-that-must-not-be-applied).
 pub fn undecodable(reason: &str) -> Bytes {
     format!(r#"{{"metadata":{{"creationTimestamp":{}}}}}"#, raw_text(reason)).into()
 }
@@ -58,7 +61,7 @@ pub fn undecodable(reason: &str) -> Bytes {
 impl Iterator for Chunks {
     type Item = Bytes;
 
-    /// A large object alone, small ones combined.
+    /// Returns the next chunk: either one large object without copying, or several small parts copied together.
     fn next(&mut self) -> Option<Bytes> {
         let first = self.parts.pop_front()?;
         if first.len() >= CHUNK || self.parts.is_empty() {
@@ -73,8 +76,9 @@ impl Iterator for Chunks {
     }
 }
 
-/// The message of an event, in two chunks if it is large. It has no `kind` and `apiVersion`, like upstream's events.
-/// `memory` counts copies.
+/// Builds the gRPC message of an event. A small event is one chunk. A large one has a second chunk, which shares the
+/// version's JSON. As in upstream's events, the object has no `kind` and `apiVersion`. The copied chunk is added to the
+/// counter `memory`.
 pub fn event(kind: ApiKind, event: &Event, memory: &Memory) -> (Bytes, Option<Bytes>) {
     let left_out = TYPE_LENGTHS[kind.index()];
     let json = &event.version.json[left_out..];
@@ -91,7 +95,7 @@ pub fn event(kind: ApiKind, event: &Event, memory: &Memory) -> (Bytes, Option<By
     (memory.count(chunk.into()), (!is_small).then(|| event.version.json.slice(left_out..)))
 }
 
-/// Values of `ResourceEventType`. Sidecars restart on 0 (`UNKNOWN`).
+/// The value of the Protobuf enum `ResourceEventType`. It is never 0 (`UNKNOWN`), on which sidecars restart.
 const fn event_type(change: Change) -> u8 {
     match change {
         Change::Created => 1,

@@ -1,9 +1,12 @@
-//! Encodes stored JSON as upstream's Go types would.
+//! Re-encodes the JSON of a stored object as upstream's Go types would marshal it.
 //!
 //! A [`GoType`] says which fields exist, their order, and what Go writes for an unset one. Sidecars distinguish a
-//! missing list from an empty one, so the result must be that of upstream exactly
-//! (docs/compatibility/operator.md#byte-for-byte). Dynamic values keep their bytes. A value of the wrong type only
-//! fails its own object. Fields that the type lacks follow its own, unchanged: they come from a newer CRD.
+//! missing list from an empty one, so the result must be exactly upstream's
+//! (docs/compatibility/operator.md#byte-for-byte). Values without a fixed type keep their spelling. A value of the
+//! wrong type makes only the resource that contains it unreadable. Fields that the Go type lacks come from a newer CRD,
+//! and are written unchanged after the known fields.
+//!
+//! The output is a [`Template`]: JSON with a slot wherever the value of a Secret is to be filled in.
 
 use crds::go::{Field, GoType, Unset};
 use literals::duration::GoDuration;
@@ -13,25 +16,26 @@ use super::go_json;
 use super::raw_json::{self, FieldError, RawMap, present, read_map, read_text};
 use super::template::{AbsentKey, Draft, SecretEncoding, Slot, Template};
 
-/// A member that is not written: the path of its object, as in `.spec.tracing`, and its key.
+/// A JSON member to omit from the output: the path of its parent, such as `.spec.tracing`, and its key.
 pub type LeftOut = (&'static str, &'static str);
 
-/// Which references of an object are resolved, and how.
+/// Which of an object's references to Secrets the operator resolves, and how.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ResolveRule {
-    /// The beginning of their paths, as in `.spec.endpoint.sse`.
+    /// Only references whose path begins with this prefix are resolved, such as `.spec.endpoint.sse`.
     pub within: &'static str,
     pub encoding: SecretEncoding,
     pub absent_key: AbsentKey,
 }
 
-/// What happens to an optional duration that cannot be read. The CRD's schema checks all other types; a duration is
-/// any string to it.
+/// What the encoder does with an optional duration that cannot be parsed. Durations need this because the CRD's schema
+/// accepts any string for them, whereas it validates all other types.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum BadDuration {
-    /// The object cannot be read.
+    /// Encoding fails, so the object counts as unreadable.
     #[default]
     Refused,
+    /// The field is omitted.
     LeftOut,
 }
 
@@ -45,6 +49,7 @@ struct Reference {
 #[derive(Debug, Default)]
 pub struct Encoder {
     draft: Draft,
+    /// The path of the value that is being encoded, such as `.spec.metadata[0]`.
     path: String,
     resolve: Option<ResolveRule>,
     bad_duration: BadDuration,
@@ -52,12 +57,14 @@ pub struct Encoder {
     references: References,
 }
 
-/// What an object refers to.
+/// What the encoder has found out about an object's `secretKeyRef` and `envRef` fields.
 #[derive(Debug, Default)]
 pub struct References {
-    /// Whether any pair or document refers to a Secret or to a variable of the sidecar, whatever the secret store.
+    /// Whether the object has any reference to a Secret, in whatever secret store, or to an environment variable of the
+    /// sidecar. Fields of a newer CRD count too.
     pub exist: bool,
-    /// The first field of a newer CRD that refers to a Secret which the operator would have to resolve.
+    /// The path of the first unknown field, from a newer CRD, that contains a `secretKeyRef`. The operator cannot
+    /// resolve that reference. Only set for objects whose other references it does resolve.
     pub in_newer_field: Option<String>,
 }
 
@@ -85,7 +92,8 @@ impl Encoder {
         self.draft.finish()
     }
 
-    /// To be called after the metadata, because sidecars compare only what follows.
+    /// Marks the end of the metadata in the output. Versions are compared only from here on, because sidecars ignore
+    /// changes of metadata.
     pub fn begin_body(&mut self) {
         self.draft.begin_body();
     }
@@ -136,7 +144,8 @@ impl Encoder {
         Ok(())
     }
 
-    /// Writes the fields, then all other members. `separator` comes before the first.
+    /// Writes the members of a JSON object, without braces: first the declared `fields` in their order, then the
+    /// unknown members. `separator` is written before the first one.
     pub fn members(
         &mut self,
         mut separator: &'static str,
@@ -152,7 +161,8 @@ impl Encoder {
                 separator = ",";
             }
         }
-        // Go ignores the case of keys, so another spelling of a field would replace it.
+        // Members that differ from a declared field only in case are dropped. Go's decoder ignores the case of keys, so
+        // they would overwrite that field in the sidecar.
         let is_unknown = |key: &str| !fields.iter().any(|field| field.key.eq_ignore_ascii_case(key));
         for (key, raw) in members.iter().filter(|(key, _)| is_unknown(key)) {
             let mentions = |word: &str| key == word || raw.get().contains(&format!("\"{word}\""));
@@ -173,7 +183,8 @@ impl Encoder {
         self.literal(":");
     }
 
-    /// Returns whether the field was written.
+    /// Writes `separator`, then the key and value of one field, unless Go would omit the field. Returns whether it was
+    /// written.
     pub fn field(&mut self, separator: &str, raw: Option<&RawValue>, field: &Field) -> Result<bool, FieldError> {
         let raw = present(raw);
         if raw.is_none() && matches!(field.unset, Unset::Omit | Unset::OmitZero) {
@@ -208,7 +219,7 @@ impl Encoder {
             && matches!(field.go_type, GoType::Duration)
     }
 
-    /// Appends `segment` to the path in errors while `step` runs.
+    /// Runs `step` with `segment` appended to the current path, which error messages name.
     fn within(
         &mut self,
         segment: std::fmt::Arguments<'_>,
@@ -226,6 +237,7 @@ impl Encoder {
         raw_json::read(raw, &self.path, expected)
     }
 
+    /// Writes Go's zero value of the type.
     fn zero(&mut self, go_type: &GoType) -> Result<(), FieldError> {
         match go_type {
             GoType::Text => self.literal("\"\""),
@@ -268,7 +280,8 @@ impl Encoder {
         Ok(())
     }
 
-    /// Writes a place for the value of a Secret. Returns the separator before `secretKeyRef`, which follows.
+    /// Writes a slot for the value of a Secret in place of `field`. Returns the separator to write before the next
+    /// field, which is `secretKeyRef`.
     fn slot(
         &mut self,
         separator: &str,
@@ -277,7 +290,8 @@ impl Encoder {
         Reference { rule, secret, key }: Reference,
     ) -> Result<&'static str, FieldError> {
         let stored = present(members.get(field.key).copied()).map(RawValue::get);
-        // A field that Go omits if it is unset has its key and its comma within the slot.
+        // If Go omits the field while it is unset, its key and its comma are part of the slot, so that they can vanish
+        // with the value.
         let (before, after, stored, next) = if field.unset == Unset::Omit {
             self.literal(separator);
             ("\"value\":", ",", stored, "")
@@ -297,7 +311,8 @@ impl Encoder {
         Ok(next)
     }
 
-    /// `None` if there is no reference to a Secret, or if the operator does not resolve it.
+    /// Reads the `secretKeyRef` among `members`. Returns `None` if there is none, or if the operator does not resolve
+    /// it.
     fn reference(&mut self, members: &RawMap<'_>) -> Result<Option<Reference>, FieldError> {
         self.references.exist |= present(members.get("envRef").copied()).is_some_and(|name| name.get() != "\"\"");
         let path = format!("{}.secretKeyRef", self.path);

@@ -1,5 +1,5 @@
-//! Writes JSON as Go's `encoding/json` does. Sidecars compare dynamic values byte for byte
-//! (docs/compatibility/operator.md#byte-for-byte).
+//! Writes JSON as Go's `encoding/json` does. Sidecars compare values without a fixed type byte for byte, so even
+//! another escape would make them reload a resource (docs/compatibility/operator.md#byte-for-byte).
 
 /// Appends a quoted string. `<`, `>`, `&`, U+2028 and U+2029 become `\u` escapes; other non-ASCII text stays UTF-8.
 pub fn push_json_string(text: &str, out: &mut Vec<u8>) {
@@ -10,7 +10,7 @@ pub fn push_json_string(text: &str, out: &mut Vec<u8>) {
     out.push(b'"');
 }
 
-/// Like [`push_json_string`]. Each invalid byte becomes `\ufffd`.
+/// Like [`push_json_string`], for bytes that may not be valid UTF-8. Each invalid byte becomes `\ufffd`.
 pub fn push_json_bytes(bytes: &[u8], out: &mut Vec<u8>) {
     out.push(b'"');
     for chunk in bytes.utf8_chunks() {
@@ -48,8 +48,8 @@ fn push_escape(c: char, out: &mut Vec<u8>) {
     }
 }
 
-/// Appends valid JSON without the space between tokens and with the five characters above escaped. All other bytes
-/// stay.
+/// Appends `json`, which must be valid, without the whitespace between tokens. In strings, `<`, `>`, `&`, U+2028 and
+/// U+2029 become `\u` escapes. All other bytes are unchanged.
 pub fn push_compact(json: &str, out: &mut Vec<u8>) {
     let mut in_string = false;
     let mut escaped = false;

@@ -1,6 +1,7 @@
-//! Parses a stored object: its name, its scopes and its wire format.
+//! Parses a Dapr resource from the API server into an [`Object`]: its name, its scopes, and the JSON that sidecars get.
 //!
-//! This is the only place that looks into objects. An error concerns one object and names the field.
+//! The code that distributes objects works only with the result, and never parses their JSON. An error affects only the
+//! one object, and names the invalid field.
 
 mod long_forms;
 mod references;
@@ -22,14 +23,14 @@ use super::template::Template;
 use crate::core::api_kind::{ApiKind, Served as _};
 use crate::core::distribution::sidecar_version::SidecarVersion;
 
-/// No sidecar reads them, and they are most of an object.
+/// Metadata that is stripped from every object. No sidecar reads it, and it makes up most of an object's size.
 const UNREAD: [LeftOut; 2] =
     [(".metadata", "managedFields"), (".metadata.annotations", "kubectl.kubernetes.io/last-applied-configuration")];
-/// Sidecars of 1.19 ignore an object with a lower generation than their copy, also one that was created again
-/// (docs/compatibility/operator.md#generation).
+/// The generation is stripped from some kinds. Sidecars of 1.19 ignore an object with a lower generation than their
+/// copy, even one that was deleted and created again (docs/compatibility/operator.md#generation).
 const GENERATION: LeftOut = (".metadata", "generation");
-/// Sidecars of 1.16 exit on a list of headers and on a textual timeout
-/// (docs/compatibility/operator.md#configurations-for-116).
+/// The fields that are stripped from Configurations for sidecars of 1.16. Those exit if the headers are a list or the
+/// timeout is a string (docs/compatibility/operator.md#configurations-for-116).
 const UNREADABLE_FOR_1_16: [LeftOut; 2] = [(".spec.tracing.otel", "headers"), (".spec.tracing.otel", "timeout")];
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -57,7 +58,7 @@ impl From<&SpiffeId> for AppIdentity {
     }
 }
 
-/// The apps that may load an object. One object may name more than a hundred thousand.
+/// The apps that may load an object. They are kept in a set, because one object may name more than a hundred thousand.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub enum Scopes {
     #[default]
@@ -66,12 +67,12 @@ pub enum Scopes {
 }
 
 impl Scopes {
-    /// An empty list means all apps.
+    /// Builds the scopes from an object's list of app ids. An empty list means all apps.
     pub fn new(apps: Vec<String>) -> Self {
         if apps.is_empty() { Self::All } else { Self::Only(apps.into_iter().collect()) }
     }
 
-    /// Compares exactly, as sidecars do.
+    /// Whether `app` is in scope. App ids are compared exactly, as sidecars compare them.
     pub fn include(&self, app: &AppId) -> bool {
         match self {
             Self::All => true,
@@ -79,7 +80,7 @@ impl Scopes {
         }
     }
 
-    /// The apps that are in both.
+    /// The intersection of two scopes.
     #[must_use]
     pub fn and(&self, other: &Self) -> Self {
         match (self, other) {
@@ -92,42 +93,43 @@ impl Scopes {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Object {
     pub key: ObjectKey,
-    /// Only empty in tests.
+    /// The object's `resourceVersion`. It is empty only in tests.
     pub resource_version: String,
-    /// For Events about the object.
+    /// `metadata.uid`, by which Kubernetes Events refer to the object.
     pub uid: String,
     pub generation: i64,
     pub scopes: Scopes,
+    /// The JSON that sidecars get, with slots for the values of Secrets.
     pub template: Template,
-    /// For sidecars that cannot use `template`. Usually there are none.
+    /// Variants of the object for releases of daprd that cannot use `template`. Usually there are none.
     pub forms: Vec<Form>,
-    /// Whether the same version may be sent to a sidecar twice. If the sidecar itself resolved references in the
-    /// object, it takes every repetition for a change and restarts
+    /// Whether the same version may safely be sent to a sidecar twice. For example, a sidecar resolves references in
+    /// its own copy of an HTTPEndpoint, so a repetition looks like a change and restarts it
     /// (docs/compatibility/operator.md#repeating-an-object).
     pub is_repeatable: bool,
-    /// Why sidecars of 1.19 would skip this WorkflowAccessPolicy.
+    /// For a WorkflowAccessPolicy that sidecars of 1.19 would skip as invalid: the reason.
     pub invalid: Option<Arc<str>>,
-    /// A field of a newer CRD whose reference to a Secret is not resolved.
+    /// The path of a field from a newer CRD that refers to a Secret. The operator does not resolve that reference.
     pub unresolved_field: Option<Arc<str>>,
 }
 
-/// An object as the sidecars of one version get it.
+/// A variant of an object for the sidecars of one release, without the fields or grants that they cannot handle.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Form {
     pub version: SidecarVersion,
-    /// Refers to no Secret.
+    /// The complete JSON. It needs no values of Secrets filled in.
     pub json: Bytes,
-    /// Why this form of a WorkflowAccessPolicy lacks a grant.
+    /// For a WorkflowAccessPolicy: why the first of the removed grants was removed.
     pub withheld: Option<Arc<str>>,
 }
 
 impl Object {
-    /// `None` if sidecars of this version get `template`.
+    /// The variant for sidecars of this release; `None` if they get the normal `template`.
     pub fn form(&self, version: SidecarVersion) -> Option<&Form> {
         self.forms.iter().find(|form| form.version == version)
     }
 
-    /// Ignores metadata and the values of Secrets.
+    /// Whether both objects have the same scopes and content, ignoring metadata and the values of Secrets.
     pub fn has_same_spec(&self, other: &Self) -> bool {
         self.scopes == other.scopes && self.template.has_same_body(&other.template)
     }
@@ -139,10 +141,11 @@ pub struct Unreadable {
     pub kind: &'static str,
     /// Namespace and name as far as they can be read.
     pub object: String,
-    /// The field, what was found and what is allowed.
+    /// A message that names the invalid field, the value that was found, and what is allowed.
     pub reason: String,
-    /// The object without unreadable optional durations, if everything else can be read. A WorkflowAccessPolicy
-    /// without its rules, because a sidecar without a policy allows everything.
+    /// A fallback that can still be served, if the remainder of the object is readable: the object without its
+    /// unreadable optional durations. For a WorkflowAccessPolicy it is the policy without rules, which denies
+    /// everything, because a sidecar without any policy would allow everything.
     pub rest: Option<Box<Object>>,
 }
 
@@ -155,7 +158,7 @@ pub fn read(kind: ApiKind, json: &str) -> Result<Object, Unreadable> {
     })
 }
 
-/// Namespace and name; `None` if they cannot be read.
+/// The object's `namespace/name`, for error messages; `None` if its metadata cannot be read.
 fn label(json: &str) -> Option<String> {
     let members: RawMap<'_> = serde_json::from_str(json).ok()?;
     let Head { namespace, name, .. } = read_head(&members).ok()?;
@@ -203,8 +206,8 @@ fn read_object(kind: ApiKind, json: &str, bad_duration: BadDuration) -> Result<O
     let is_repeatable = match kind {
         ApiKind::Resiliency => true,
         ApiKind::Configuration | ApiKind::HttpEndpoint => !references.exist,
-        // Sidecars of 1.16 and 1.17 reopen a Subscription at every event. The other kinds are listed after a
-        // reconnect.
+        // Sidecars of 1.16 and 1.17 reopen a Subscription at every event. The other three kinds need no repetition,
+        // because sidecars list them after a reconnect.
         ApiKind::Component | ApiKind::McpServer | ApiKind::Subscription | ApiKind::WorkflowAccessPolicy => false,
     };
     let (key, scopes) = (ObjectKey { namespace, name }, Scopes::new(scopes));
@@ -226,6 +229,7 @@ fn read_policy(spec: &RawValue) -> Result<serde_json::Value, FieldError> {
     raw_json::read(spec, "spec", "an object with at most 128 levels")
 }
 
+/// Builds a variant of a WorkflowAccessPolicy for each release that cannot enforce all its grants.
 fn policy_forms(members: &RawMap<'_>) -> Result<Vec<Form>, FieldError> {
     let mut forms = Vec::new();
     let Some(stored) = members.get("spec") else {
@@ -268,11 +272,11 @@ fn read_head(members: &RawMap<'_>) -> Result<Head, FieldError> {
     })
 }
 
-/// What sidecars do not get of this kind, besides [`UNREAD`].
+/// The members that are stripped from objects of this kind, in addition to [`UNREAD`].
 const fn left_out(kind: ApiKind) -> &'static [LeftOut] {
     match kind {
         ApiKind::Component | ApiKind::McpServer => &[GENERATION],
-        // The short forms arrive as long ones.
+        // `spec.route` and `spec.scopes` are short forms, which were already copied to the fields that sidecars read.
         ApiKind::Subscription => &[GENERATION, (".spec", "route"), (".spec", "scopes")],
         ApiKind::Configuration | ApiKind::HttpEndpoint | ApiKind::Resiliency | ApiKind::WorkflowAccessPolicy => &[],
     }

@@ -1,9 +1,9 @@
-//! The grants of a WorkflowAccessPolicy that a release of daprd can enforce.
+//! Removes from a WorkflowAccessPolicy the grants that a given release of daprd cannot enforce.
 //!
-//! A sidecar grants too much in two cases. It ignores conditions of later releases, such as `requires` before 1.19.
-//! And it skips a whole policy that its own copy of the CRD refuses; without any policy it allows every call. So such
-//! grants are removed, and the policy is sent even if no rule is left: then it denies everything
-//! (docs/compatibility/operator.md#workflow-access-policies).
+//! A sidecar would allow too much in two cases. It ignores conditions that later releases added, such as `requires`
+//! before 1.19. And it skips a whole policy that its own copy of the CRD refuses, and without any policy it allows
+//! every call. So the operator removes such grants. It sends the policy even if no rule is left, because an empty
+//! policy denies everything (docs/compatibility/operator.md#workflow-access-policies).
 
 use crds::go::{Field, GoType};
 use crds::workflow_access_policy::{EventType, MAX_ENTRIES, MAX_NAME, MAX_REQUIRED_EVENTS, Operation};
@@ -13,7 +13,8 @@ use serde_json::Value;
 use crate::core::api_kind::{ApiKind, Served as _};
 use crate::core::distribution::sidecar_version::SidecarVersion;
 
-/// The versions that may get fewer grants than a policy has. The CRD of later ones may allow more than we know.
+/// The versions of sidecars for which grants may be removed. Releases after 1.19 get the policy unchanged, because
+/// their CRD may allow more than this operator knows.
 pub const RESTRICTED: [SidecarVersion; 3] = [SidecarVersion::V1_18, SidecarVersion::V1_19, SidecarVersion::Unknown];
 
 /// Removes from `spec` what a sidecar of this version cannot enforce. Returns the reason of the first removal.
@@ -28,27 +29,32 @@ pub fn restrict(spec: &mut Value, version: SidecarVersion) -> Option<String> {
     filter.reason
 }
 
-/// Why sidecars of 1.19 would skip a policy with this `spec`.
+/// Why sidecars of 1.19 would skip a policy with this `spec`; `None` if it is valid for them.
 pub fn invalid(mut spec: Value) -> Option<String> {
     let mut filter = Filter { knows_requires: true, has_limits: true, lacks_newer_fields: false, reason: None };
     filter.retain(&mut spec, "spec", "rules", Filter::rule);
     filter.reason
 }
 
-/// `Err`: the field, what was found and what is allowed.
+/// The result of checking one entry. The error names the field, what was found and what is allowed.
 type Checked = Result<(), String>;
 
+/// Walks a policy, and removes the entries that a sidecar with the given abilities cannot enforce.
 struct Filter {
+    /// Whether the sidecar enforces the condition `requires`.
     knows_requires: bool,
-    /// Whether lists and names have a largest size.
+    /// Whether the sidecar enforces the CRD's maximum lengths of lists and names.
     has_limits: bool,
-    /// Whether the sidecar is known to have no field that this release lacks.
+    /// Whether the sidecar is known to ignore every field that this operator does not know. Entries that set such a
+    /// field are then removed.
     lacks_newer_fields: bool,
+    /// Why the first entry was removed.
     reason: Option<String>,
 }
 
 impl Filter {
-    /// Keeps the entries of a list that pass `check`, and returns their number.
+    /// Filters the list `key` of `parent`: keeps the entries that pass `check`, up to the maximum length. Returns how
+    /// many remain. `path` is the path of `parent`, for messages.
     fn retain(
         &mut self,
         parent: &mut Value,
@@ -73,7 +79,8 @@ impl Filter {
         entries.len()
     }
 
-    /// Any field of a newer CRD may be a condition, unless it is empty. `key`: the list that has the entry.
+    /// Rejects an entry that sets a field of a newer CRD, because that field may be a condition which the sidecar would
+    /// ignore. Empty values are allowed. `key` is the name of the list that contains the entry.
     fn known_fields(&self, entry: &Value, path: &str, key: &str) -> Checked {
         let known = fields_of_entries(ApiKind::WorkflowAccessPolicy.root().fields, key).unwrap_or_default();
         let is_set = |value: &Value| !["null", "false", "0", "\"\"", "[]", "{}"].contains(&&*value.to_string());
@@ -110,7 +117,8 @@ impl Filter {
         }
     }
 
-    /// An entry of `workflows` or `activities`. A part of its condition is never removed.
+    /// Checks an entry of `workflows` or `activities`. One invalid event in `requires` rejects the whole entry, because
+    /// removing a part of the condition would grant more.
     fn grant(&self, grant: &Value, path: &str) -> Checked {
         self.name(grant, path, "name")?;
         let events = list(grant, "requires");
@@ -139,6 +147,7 @@ impl Filter {
     }
 }
 
+/// The declared fields of the entries of the list named `key`, which is searched for at any depth of `fields`.
 fn fields_of_entries(fields: &'static [Field], key: &str) -> Option<&'static [Field]> {
     fields.iter().find_map(|field| match field.go_type {
         GoType::List(&GoType::Struct(below)) if field.key == key => Some(below),

@@ -7,27 +7,27 @@ use serde_json::value::RawValue;
 
 use super::go_json;
 
-/// The members of a JSON object, not parsed further.
+/// The members of a JSON object by key, with their values left unparsed.
 pub type RawMap<'a> = BTreeMap<String, &'a RawValue>;
 
-/// Characters of a wrong value that an error shows.
+/// Max characters of an invalid value that an error message quotes.
 const SHOWN_CHARS: usize = 40;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("field {path} is {found} where {expected} is allowed")]
 pub struct FieldError {
-    /// As in `spec.metadata[0].name`.
+    /// The path of the invalid field, such as `spec.metadata[0].name`.
     pub path: String,
     pub found: String,
     pub expected: &'static str,
 }
 
-/// `None` if `raw` is not an object.
+/// Splits a JSON object into its members. Returns `None` if `raw` is absent or not an object.
 pub fn map(raw: Option<&RawValue>) -> Option<RawMap<'_>> {
     serde_json::from_str(raw?.get()).ok()
 }
 
-/// `expected`: the type `T` in words, for the error.
+/// Decodes the field at `path` as a `T`. `expected` describes that type for the error message, such as "a string".
 pub fn read<'a, T: Deserialize<'a>>(raw: &'a RawValue, path: &str, expected: &'static str) -> Result<T, FieldError> {
     let text = raw.get();
     serde_json::from_str(text).map_err(|_| {
@@ -44,7 +44,7 @@ pub fn read_map<'a>(raw: &'a RawValue, path: &str) -> Result<RawMap<'a>, FieldEr
     read(raw, path, "an object")
 }
 
-/// Empty if absent or `null`.
+/// Decodes a string field. Returns an empty string if the field is absent or `null`.
 pub fn read_text(raw: Option<&RawValue>, path: &str) -> Result<String, FieldError> {
     match present(raw) {
         None => Ok(String::new()),
@@ -52,7 +52,7 @@ pub fn read_text(raw: Option<&RawValue>, path: &str) -> Result<String, FieldErro
     }
 }
 
-/// Empty if absent or `null`.
+/// Decodes a list of strings. Returns an empty list if the field is absent or `null`.
 pub fn read_texts(raw: Option<&RawValue>, path: &str) -> Result<Vec<String>, FieldError> {
     match present(raw) {
         None => Ok(Vec::new()),
@@ -60,7 +60,7 @@ pub fn read_texts(raw: Option<&RawValue>, path: &str) -> Result<Vec<String>, Fie
     }
 }
 
-/// `None` for `null`, which Go's decoder treats as absent.
+/// Maps JSON `null` to `None`, because Go's decoder treats it like an absent field.
 pub fn present(raw: Option<&RawValue>) -> Option<&RawValue> {
     raw.filter(|raw| raw.get().trim() != "null")
 }

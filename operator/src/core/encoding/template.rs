@@ -1,6 +1,7 @@
-//! The JSON of an object with slots for values of Secrets.
+//! The JSON of an object, with slots for the values of the Secrets that it refers to.
 //!
-//! An object is encoded once for each version. Filling the slots gives the bytes that all sidecars share.
+//! Each stored version of an object is encoded once, into a [`Template`]. *Rendering* fills the slots with the current
+//! values, and gives the bytes that all sidecars share.
 
 use std::fmt;
 use std::sync::Arc;
@@ -10,14 +11,14 @@ use bytes::Bytes;
 
 use super::go_json;
 
-/// Largest message that sidecars accept: the default of gRPC clients.
+/// Largest gRPC message that sidecars accept, in bytes. It is the default of gRPC clients.
 pub const MESSAGE_LIMIT: usize = 4 << 20;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SecretEncoding {
-    /// Padded standard base64: Component, HTTPEndpoint, MCPServer.
+    /// Standard base64 with padding. Used for Components, HTTPEndpoints and MCPServers.
     Base64,
-    /// The text itself: Configuration.
+    /// The value as plain text. Used for Configurations.
     Plain,
 }
 
@@ -25,28 +26,30 @@ pub enum SecretEncoding {
 /// (docs/compatibility/operator.md#how-references-are-resolved).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AbsentKey {
-    /// The value of the manifest stays.
+    /// The `value` that the manifest has beside the reference is kept.
     KeepsValue,
+    /// The value becomes `null`.
     MakesNull,
     /// The object cannot be served.
     Refuses,
 }
 
-/// A place for a value of a Secret.
+/// A position in the JSON at which the value of one key of a Secret is filled in.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Slot {
     pub secret: String,
-    /// As in the manifest; may be empty.
+    /// The key in the Secret, as the manifest gives it. If it is empty, the Secret's name is used as the key.
     pub key: String,
-    /// Name of the name/value pair, for error messages.
+    /// The `name` of the metadata item or header that has the reference, for error messages.
     pub pair: String,
     pub encoding: SecretEncoding,
     pub absent_key: AbsentKey,
-    /// Text before a resolved value.
+    /// JSON text to write before a resolved value: the field's key if Go omits the field while it is unset, or else
+    /// nothing.
     pub before: &'static str,
-    /// Text after a resolved value.
+    /// JSON text to write after a resolved value: a comma if `before` has the key, or else nothing.
     pub after: &'static str,
-    /// Text of the slot if there is no value.
+    /// JSON text to write for the whole slot if the Secret gives no value.
     pub unresolved: Vec<u8>,
 }
 
@@ -59,28 +62,30 @@ enum Part {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Template {
     parts: Vec<Part>,
-    /// Length of the metadata, with which the first part begins.
+    /// The byte offset in the first part at which the metadata ends and the body begins.
     body_from: usize,
 }
 
-/// Why a value is missing.
+/// Why a reference to a Secret has no value.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Absence {
+    /// The Secret does not exist.
     Secret,
+    /// The Secret exists, but lacks the key.
     Key,
-    /// No answer from the API server yet.
+    /// The API server has not answered in time.
     Late,
     Refused(Arc<str>),
-    /// Not a valid name of a Secret.
+    /// The reference names something that cannot be the name of a Secret.
     Name,
-    /// No sidecar could receive the object with this value.
+    /// With this value, the object would exceed [`MESSAGE_LIMIT`].
     TooLarge,
 }
 
-/// A reference without a current value.
+/// A reference to a Secret that has no current value, and the reason.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MissingValue {
-    /// As in the manifest.
+    /// The Secret's name as the manifest gives it, which may be invalid.
     pub secret: String,
     pub key: String,
     pub absence: Absence,
@@ -130,14 +135,14 @@ impl fmt::Debug for Lookup<'_> {
 
 #[derive(Clone, PartialEq, Eq)]
 pub enum Rendered {
-    /// Every slot has a value or does not need one. `MissingValue` reports a value that is no longer current, or a
-    /// key that does not exist.
+    /// Every slot has a value or does not need one. The `MissingValue` reports a slot that was filled with the last
+    /// known value of a deleted key or Secret, or whose key does not exist.
     Whole(Bytes, Option<MissingValue>),
     /// A Secret was not fetched yet.
     Waiting,
     /// Some slots are unresolved because their Secret is missing or too large.
     Partial(Bytes, MissingValue),
-    /// The object cannot be served. The text is upstream's.
+    /// The object cannot be served. The string is the error for the sidecar, in upstream's wording.
     Refused(String, MissingValue),
 }
 
@@ -152,6 +157,7 @@ impl fmt::Debug for Rendered {
     }
 }
 
+/// The result of filling one slot.
 enum Filled {
     Resolved(Option<MissingValue>),
     Unresolved(MissingValue),
@@ -160,7 +166,7 @@ enum Filled {
 }
 
 impl Template {
-    /// Secret and key of each slot; may contain duplicates.
+    /// The Secret's name and the key for each slot. The same pair may occur several times.
     pub fn references(&self) -> impl Iterator<Item = (&str, &str)> {
         self.parts.iter().filter_map(|part| match part {
             Part::Slot(slot) => Some((slot.secret.as_str(), slot.key())),
@@ -168,7 +174,7 @@ impl Template {
         })
     }
 
-    /// Compares everything after [`Draft::begin_body`].
+    /// Whether both templates are equal apart from their metadata, which ends at [`Draft::begin_body`].
     pub fn has_same_body(&self, other: &Self) -> bool {
         fn body(template: &Template) -> Option<(&[u8], &[Part])> {
             match template.parts.split_first()? {
@@ -179,7 +185,8 @@ impl Template {
         body(self) == body(other)
     }
 
-    /// Without slots the bytes are shared, not copied.
+    /// Fills the slots. `lookup` gives the value for a Secret's name and key. A template without slots returns its own
+    /// buffer, without copying.
     pub fn render<'a>(&self, lookup: impl Fn(&str, &str) -> Lookup<'a>) -> Rendered {
         if let [Part::Text(text)] = self.parts.as_slice() {
             return Rendered::Whole(text.clone(), None);
@@ -207,7 +214,7 @@ impl Template {
         }
     }
 
-    /// The object without any value of a Secret.
+    /// The object's JSON without the value of any Secret filled in.
     pub fn unresolved(&self) -> Bytes {
         if let [Part::Text(text)] = self.parts.as_slice() {
             return text.clone();
@@ -224,7 +231,7 @@ impl Template {
 }
 
 impl Slot {
-    /// If the manifest names no key, the name of the Secret is the key.
+    /// The key to look up in the Secret. If the manifest names none, the Secret's name is the key.
     fn key(&self) -> &str {
         if self.key.is_empty() { &self.secret } else { &self.key }
     }
@@ -241,7 +248,7 @@ impl Slot {
         match lookup {
             Lookup::Unknown => Filled::Waiting,
             Lookup::Absent(absence) => self.fill_without_value(absence, out),
-            // An object can refer to the same Secret thirty thousand times.
+            // The size is checked at each slot, because one object can refer to the same Secret thirty thousand times.
             Lookup::Value { value, .. } if out.len() + value.len() > MESSAGE_LIMIT => {
                 self.fill_without_value(Absence::TooLarge, out)
             }
@@ -310,12 +317,12 @@ pub struct Mark {
 }
 
 impl Draft {
-    /// The text to which to append.
+    /// The buffer to which the caller appends JSON text.
     pub fn text(&mut self) -> &mut Vec<u8> {
         &mut self.text
     }
 
-    /// To be called after the metadata and before the first slot.
+    /// Marks the end of the metadata. Must be called before the first slot is added.
     pub fn begin_body(&mut self) {
         debug_assert!(self.parts.is_empty(), "metadata has no slot");
         self.body_from = self.text.len();

@@ -1,4 +1,5 @@
-//! What a controller would replace an evicted pod with.
+//! Inspects the controller of a pod, such as its ReplicaSet, to predict what would replace the pod after an eviction.
+//! Anything that would make the eviction harmful or useless is a [`Hazard`] (docs/restart.md#which-pods-are-spared).
 
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
@@ -20,7 +21,7 @@ pub fn controller_of(metadata: &ObjectMeta) -> Option<&OwnerReference> {
     metadata.owner_references.iter().flatten().find(|owner| owner.controller == Some(true))
 }
 
-/// Whether it is a [`Controller`].
+/// Whether the owner is of a kind that can be read as a [`Controller`].
 pub fn is_known(owner: &OwnerReference) -> bool {
     matches!(
         (owner.api_version.as_str(), owner.kind.as_str()),
@@ -33,6 +34,7 @@ pub fn is_job(owner: &OwnerReference) -> bool {
 }
 
 impl Controller {
+    /// The desired number of pods.
     pub fn wanted(&self) -> usize {
         let wanted = self.spec["replicas"].as_u64().or(self.status["desiredNumberScheduled"].as_u64());
         wanted.and_then(|wanted| wanted.try_into().ok()).unwrap_or_default()
@@ -42,17 +44,22 @@ impl Controller {
         self.status["readyReplicas"].as_u64() > Some(0)
     }
 
+    /// Whether this is a StatefulSet that starts its pods one after another.
     pub fn is_ordered(&self) -> bool {
         self.spec["podManagementPolicy"] == "OrderedReady"
     }
 
-    /// Selects its pods, and maybe others.
+    /// The controller's `matchLabels` as a label selector. `matchExpressions` are ignored, so it may also select pods
+    /// of others.
     pub fn selector(&self) -> String {
         let labels = self.spec["selector"]["matchLabels"].as_object().into_iter().flatten();
         labels.filter_map(|(key, value)| Some(format!("{key}={}", value.as_str()?))).collect::<Vec<_>>().join(",")
     }
 
-    /// `workload`: its Deployment, or else itself. A ReplicaSet keeps the annotations that its Deployment has lost.
+    /// The hazards of evicting `pod` that follow from this controller.
+    ///
+    /// `workload` is the Deployment that owns this controller, or else the controller itself. The annotation for opting
+    /// out is read from `workload`, because a ReplicaSet keeps annotations that were removed from its Deployment.
     pub fn hazards(&self, pod: &Pod, workload: &Self) -> impl Iterator<Item = Hazard> {
         let template = &self.spec["template"]["spec"];
         let mut containers =
@@ -67,7 +74,9 @@ impl Controller {
         hazards.into_iter().flatten()
     }
 
-    /// A Deployment has a ReplicaSet for each template, so even a paused one replaces a pod by an equal one.
+    /// Whether the pod's replacement would be created from another template than the pod was. Only StatefulSets and
+    /// DaemonSets are checked. A Deployment has a ReplicaSet for each template, so even a paused one replaces a pod by
+    /// an equal one.
     fn has_other_template_for(&self, pod: &Pod) -> bool {
         let label = |key: &str| pod.metadata.labels.as_ref()?.get(key).map(String::as_str);
         let number = |field: &str| self.status[field].as_i64();
@@ -84,7 +93,8 @@ impl Controller {
             Some("DaemonSet") => {
                 let annotations = self.metadata.annotations.as_ref();
                 let newest = annotations.and_then(|all| all.get("deprecated.daemonset.template.generation"));
-                // A template that was changed back has a new generation.
+                // The generation alone is not enough: a template that was changed and changed back has a new one,
+                // although all pods are up to date.
                 let are_all_new = is_observed && number("updatedNumberScheduled") >= number("currentNumberScheduled");
                 !are_all_new && newest.is_none_or(|newest| label("pod-template-generation") != Some(newest))
             }

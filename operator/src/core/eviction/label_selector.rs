@@ -1,10 +1,11 @@
-//! Matches labels as Kubernetes does.
+//! Evaluates a Kubernetes `LabelSelector` against the labels of an object.
 
 use std::collections::BTreeMap;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, LabelSelectorRequirement};
 
-/// An empty selector matches everything, an unknown operator nothing.
+/// Whether `labels` satisfy `selector`. An empty selector matches everything. An expression with an unknown operator
+/// matches nothing.
 pub fn matches(labels: &BTreeMap<String, String>, selector: &LabelSelector) -> bool {
     let equal = selector.match_labels.iter().flatten();
     equal.into_iter().all(|(key, value)| labels.get(key) == Some(value))

@@ -1,7 +1,8 @@
-//! Decides which pods are evicted because their sidecar lacks the current root, and how fast.
+//! Decides which pods are evicted because their sidecar lacks the current root certificate, and how fast.
 //!
-//! A sidecar reads its trust anchors only at its start. It loses its connections when the last of them ends, or when the
-//! old CA of a root rotation does. That can be years earlier, and sentry publishes it.
+//! A sidecar reads its trust anchors only at its start. It loses its connections when the last of them expires, or when
+//! the old CA of a root rotation ends. The old CA can end years before its root does, so sentry publishes that date.
+//! The earlier of the two times is called the pod's *end*.
 
 use std::time::Duration;
 
@@ -17,15 +18,16 @@ use super::is_ready;
 
 /// The longest pause between two evictions.
 const PAUSE: Duration = Duration::from_mins(1);
-/// So long before its end, a pod is evicted even if that interrupts its app. It outlasts a weekend.
+/// Within this time before its sidecar loses its connections, a pod is evicted even if that interrupts its app. The
+/// time is longer than a weekend.
 pub const LAST_DAYS: Duration = Duration::from_hours(3 * 24);
 
-/// What sentry publishes.
+/// The state of the CA that sentry publishes in the ConfigMap `dapr-trust-bundle`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Roots {
-    /// In PEM.
+    /// The current trust anchors, in PEM.
     pub anchors: String,
-    /// Set while the new issuer of a rotation signs.
+    /// When the old CA of a root rotation ends. Set only while the rotation's new issuer signs.
     pub old_end: Option<Timestamp>,
 }
 
@@ -37,12 +39,13 @@ pub struct WorkloadPod {
     pub uid: String,
     pub controller: OwnerReference,
     pub is_ready: bool,
-    /// When its sidecar loses its connections; `None` if it has all current anchors.
+    /// When the pod's sidecar loses its connections; `None` if it has all current anchors.
     pub end: Option<Timestamp>,
 }
 
 impl Roots {
-    /// The end of a sidecar with the anchors `held`.
+    /// When a sidecar with the trust anchors `held`, in PEM, loses its connections. `None` if it has all current
+    /// anchors.
     fn end_of(&self, held: &str) -> Option<Timestamp> {
         if covers(held.as_bytes(), self.anchors.as_bytes()) {
             return None;
@@ -54,13 +57,15 @@ impl Roots {
 }
 
 impl WorkloadPod {
-    /// `None` for other pods, and for those that are being deleted.
+    /// Returns `None` if the pod is terminating, has no controller, or has no sidecar with trust anchors in its
+    /// environment.
     pub fn of(pod: &Pod, roots: &Roots) -> Option<Self> {
         let owner = controller_of(&pod.metadata).filter(|_| pod.metadata.deletion_timestamp.is_none())?;
         let spec = pod.spec.as_ref()?;
         let mut containers = spec.containers.iter().chain(spec.init_containers.iter().flatten());
         let variables = containers.find(|container| container.name == SIDECAR_NAME)?.env.as_ref()?;
-        // The injector's variable is the first. A later one is the pod's own, and a new pod would have it too.
+        // The injector's variable comes first. A later one of that name is from the pod's own spec, so a new pod would
+        // have it too, and an eviction would not change it.
         let held = variables.iter().find(|variable| variable.name == "DAPR_TRUST_ANCHORS")?.value.as_ref()?;
         Some(Self {
             namespace: pod.metadata.namespace.clone()?,
@@ -72,11 +77,13 @@ impl WorkloadPod {
         })
     }
 
+    /// The reason for the eviction: the urgent `EndingRoot` within [`LAST_DAYS`] of the pod's end, or else `OldRoot`.
     pub fn purpose(&self, now: Timestamp) -> Purpose {
         if self.due_in(LAST_DAYS, now) == Some(Duration::ZERO) { Purpose::EndingRoot } else { Purpose::OldRoot }
     }
 
-    /// The time until its eviction is due; zero if it is.
+    /// The time until the pod is due for eviction, which is `before` ahead of its end. Zero if it is already due, and
+    /// `None` if the pod has all current anchors.
     pub fn due_in(&self, before: Duration, now: Timestamp) -> Option<Duration> {
         Some(time_left(self.end?, now).saturating_sub(before))
     }
@@ -86,7 +93,8 @@ fn time_left(end: Timestamp, now: Timestamp) -> Duration {
     end.duration_since(now).max(SignedDuration::ZERO).unsigned_abs()
 }
 
-/// The pause before the next of `pods` evictions. Together, the pauses take at most half of the time that is left.
+/// The pause before the next eviction, when `pods` pods remain to be evicted before `end`. It is at most a minute, and
+/// short enough that all pauses together take at most half of the remaining time.
 pub fn pause(pods: usize, end: Timestamp, now: Timestamp) -> Duration {
     let parts = u32::try_from(pods.saturating_mul(2)).unwrap_or(u32::MAX);
     time_left(end, now).checked_div(parts).unwrap_or_default().min(PAUSE)

@@ -1,8 +1,9 @@
-//! Decides which sidecars are *stranded*: their pod is ready, but they have had no stream to placement for long.
+//! Decides which sidecars are *stranded*, and when their pods are evicted. A sidecar is stranded if its pod is ready,
+//! but it has had no stream to placement for [`STRANDED_AFTER`].
 //!
-//! Such a sidecar has not noticed that its replica of placement is gone, or hangs since it did. It may run actors that
-//! have moved to other pods, and only a restart helps. Placement names the sidecars that are absent; most of them have
-//! simply stopped.
+//! Such a sidecar has not noticed that its replica of placement is gone, or has been hanging since it noticed. It may
+//! run actors that have moved to other pods, and only a restart helps. Placement reports all sidecars that
+//! are *absent*, which means without a stream. Most of those have simply stopped, so each is checked against its pod.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -14,36 +15,41 @@ use crate::core::Uptime;
 use crate::core::distribution::app_pod::AppPod;
 use crate::core::encoding::object::AppIdentity;
 
-/// A sidecar that notices the end of its stream is back sooner. A leased one needs 30 s to notice.
+/// How long a sidecar must be absent to count as stranded. A sidecar that notices the end of its stream reconnects
+/// sooner, even one with an actor lease, which needs 30 s to notice.
 pub const STRANDED_AFTER: Duration = Duration::from_secs(40);
-/// Sidecars that find placement through outdated DNS need up to 70 s (docs/limits.md#delays-when-placement-is-replaced).
+/// How long a stranded sidecar must be absent before its pod is evicted. Sidecars with outdated DNS records of
+/// placement need up to 70 s to reconnect (docs/limits.md#delays-when-placement-is-replaced).
 const RESTART_AFTER: Duration = Duration::from_secs(90);
-/// If packets were dropped, a sidecar notices the end of that only when TCP repeats one, which takes up to two minutes.
+/// Grace period without evictions after an outage. If packets were dropped, a sidecar notices the end of the outage
+/// only at the next TCP retransmission, which may take two minutes.
 const RECONNECT_AFTER_OUTAGE: Duration = Duration::from_secs(150);
-/// Pause before a pod that the gate has examined and spared is offered again.
+/// Delay before the next attempt to evict a pod, for example after it was spared or its eviction was refused.
 const OFFER_AGAIN: Duration = Duration::from_secs(30);
 
-/// A sidecar as placement names it.
+/// A sidecar as placement identifies it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Sidecar {
     pub app: AppIdentity,
-    /// Address and internal port.
+    /// The sidecar's IP address and internal gRPC port, such as `10.0.0.1:50002`.
     pub name: String,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum State {
-    /// Its pod was not looked up yet, or is not ready.
+    /// The sidecar's pod was not looked up yet, or is not ready.
     Unclear,
     Stranded(AppPod),
-    /// It has no pod any more.
+    /// The sidecar's pod no longer exists.
     Gone,
 }
 
-/// What placement tells of an absent sidecar.
+/// Placement's report about one absent sidecar.
 #[derive(Clone, Copy, Debug)]
 pub struct Heard {
+    /// How long the sidecar had been absent at the time of the report.
     pub time: Duration,
+    /// Whether the sidecar has left placement's table, and a connected host now serves one of its actor types.
     pub actors_moved: bool,
 }
 
@@ -51,23 +57,26 @@ pub struct Heard {
 struct Absence {
     heard: Heard,
     heard_at: Uptime,
-    /// It is not evicted earlier.
+    /// The earliest time at which the sidecar's pod may be evicted.
     postponed_until: Uptime,
     state: State,
 }
 
+/// The absent sidecars, with what is known about their pods.
 #[derive(Clone, Debug, Default)]
 pub struct Absences(BTreeMap<Sidecar, Absence>);
 
 impl Absences {
-    /// Takes the answer of placement's leader. Stranded sidecars stay until they return, because a new leader may not
-    /// know them.
+    /// Applies an answer of placement's leader: the sidecars that are `absent`, and the known ones that have
+    /// `returned`. A stranded sidecar is kept even if `absent` lacks it, because a new leader of placement may not know
+    /// it.
     pub fn hear(&mut self, now: Uptime, absent: BTreeMap<Sidecar, Heard>, returned: &BTreeSet<Sidecar>) {
         self.0.retain(|sidecar, absence| {
             !returned.contains(sidecar) && (absent.contains_key(sidecar) || matches!(absence.state, State::Stranded(_)))
         });
         for (sidecar, heard) in absent {
-            // A new leader of the operator cannot know whether an outage has just ended.
+            // If a sidecar is already long absent when it is first reported, this operator may have just become the
+            // leader. It cannot know whether an outage has just ended, so it grants the grace period.
             let postponed_until = if heard.time < STRANDED_AFTER * 3 / 2 { now } else { now + RECONNECT_AFTER_OUTAGE };
             let absence = self.0.entry(sidecar).or_insert(Absence {
                 heard,
@@ -75,7 +84,8 @@ impl Absences {
                 postponed_until,
                 state: State::Unclear,
             });
-            // It has returned between two answers, or another pod has its address, or another replica leads.
+            // A shorter absence than before is a new one, so the pod is looked up again: the sidecar returned between
+            // two answers, or another pod has its address, or another replica of placement leads.
             if heard.time < absence.heard.time && absence.state == State::Gone {
                 absence.state = State::Unclear;
             }
@@ -83,7 +93,7 @@ impl Absences {
         }
     }
 
-    /// The apps whose pods must be looked up.
+    /// The apps whose pods must be looked up: those with an absent sidecar whose pod is not known to be gone.
     pub fn apps(&self) -> BTreeSet<AppIdentity> {
         self.0
             .iter()
@@ -92,7 +102,8 @@ impl Absences {
             .collect()
     }
 
-    /// Takes the current pods of an app.
+    /// Matches the absent sidecars of `app` with its current `pods` by IP address. A sidecar whose pod is ready becomes
+    /// stranded.
     pub fn found(&mut self, app: &AppIdentity, pods: &[AppPod]) {
         let first = Sidecar { app: app.clone(), name: String::new() };
         for (sidecar, absence) in self.0.range_mut(first..).take_while(|(sidecar, _)| sidecar.app == *app) {
@@ -113,7 +124,9 @@ impl Absences {
         })
     }
 
-    /// Where no sidecar reaches placement, a new one would not either. When that ends, each gets its time to reconnect.
+    /// Postpones evictions in each namespace in which no sidecar is connected to placement, because a new pod would not
+    /// reach placement either. Called in every round, so that the grace period for reconnecting runs from the end of
+    /// the outage.
     pub fn excuse(&mut self, now: Uptime, connected_namespaces: &BTreeSet<String>) {
         for (sidecar, absence) in &mut self.0 {
             if !connected_namespaces.contains(sidecar.app.namespace.as_str()) {
@@ -122,13 +135,14 @@ impl Absences {
         }
     }
 
+    /// Delays the next attempt to evict the sidecar's pod.
     pub fn postpone(&mut self, now: Uptime, sidecar: &Sidecar) {
         if let Some(absence) = self.0.get_mut(sidecar) {
             absence.postponed_until = now + OFFER_AGAIN;
         }
     }
 
-    /// The pods to evict now: one of each app, and first those whose actors have moved.
+    /// The pods to evict now, at most one of each app. Pods whose actors have moved to other hosts come first.
     pub fn to_restart(&self, now: Uptime) -> Vec<(Sidecar, AppPod, Purpose)> {
         let is_overdue = |it: &Absence| {
             it.postponed_until <= now && it.heard.time + now.saturating_sub(it.heard_at) >= RESTART_AFTER

@@ -1,8 +1,9 @@
-//! Decides which pods without a sidecar are evicted.
+//! Decides which pods the watchdog evicts. The watchdog looks for pods that ask for a Dapr sidecar and have none.
 //!
-//! A pod is evicted only if its successor would get a sidecar: it is annotated with exactly `true`, its app id is
-//! valid, the injector's webhook selects it, and its controller is of a kind that the injector serves in every
-//! cluster. If successors come back without a sidecar nevertheless, the [gate](crate::eviction) ends the evictions.
+//! A pod is evicted only if its replacement would get a sidecar: `dapr.io/enabled` is `true` (in any letter case), its
+//! app id is valid, the injector's webhook selects it, and its controller is of a kind that the injector serves in
+//! every cluster. If replacements keep coming without a sidecar nevertheless, the [gate](crate::eviction) stops the
+//! evictions.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,11 +16,11 @@ use super::controller::controller_of;
 use super::label_selector;
 use crate::core::service;
 
-/// Label that the injector sets.
+/// Label that the injector sets on each pod to which it adds a sidecar.
 pub const INJECTED: &str = "dapr.io/sidecar-injected";
 /// Label that the watchdog sets on pods with a sidecar but without [`INJECTED`].
 pub const PATCHED: &str = "dapr.io/watchdog-patched";
-/// Label selector for pods with neither label.
+/// Label selector for the pods that have neither [`INJECTED`] nor [`PATCHED`].
 pub const CANDIDATES: &str = "!dapr.io/sidecar-injected,!dapr.io/watchdog-patched";
 /// Label selector for the injector's Deployment.
 pub const INJECTOR: &str = "app=dapr-sidecar-injector";
@@ -38,15 +39,16 @@ const CONTROLLERS: [(&str, &str); 5] = [
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Verdict {
     Leave,
-    /// The pod has a sidecar but no label.
+    /// The pod has a sidecar but neither label. It gets [`PATCHED`], so that later passes skip it.
     Label,
     Evict,
-    /// The successor would have no sidecar either.
+    /// The pod lacks its sidecar, but an eviction would not help, because the replacement would have none either.
     Futile {
         why: String,
     },
 }
 
+/// Whether the watchdog may label pods, as set by `--watchdog-can-patch-pod-labels`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Labelling {
     On,
@@ -82,7 +84,8 @@ pub fn judge(pod: &Pod, labelling: Labelling) -> Verdict {
         let why = format!("the injector does not serve every {} by name", owner.kind);
         return Verdict::Futile { why };
     }
-    // Only a StatefulSet names its pods in advance.
+    // The pod's name is the default app id, but only a StatefulSet's pods already have their name when the injector
+    // sees them.
     let name = pod.metadata.name.as_deref().filter(|_| owner.kind == "StatefulSet");
     let app_id = annotations.get("dapr.io/app-id").map(String::as_str);
     let app_id = app_id.filter(|id| !id.is_empty()).or(name).unwrap_or_default();
@@ -116,9 +119,9 @@ pub fn is_injector_ready(deployments: &[Deployment]) -> bool {
 /// The selectors of the injector's webhook.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct WebhookSelectors {
-    /// For labels of the pod's namespace.
+    /// The `namespaceSelector`, which applies to the labels of the pod's namespace.
     pub namespaces: LabelSelector,
-    /// For labels of the pod.
+    /// The `objectSelector`, which applies to the labels of the pod.
     pub objects: LabelSelector,
 }
 
@@ -127,7 +130,7 @@ impl WebhookSelectors {
         self.namespaces != LabelSelector::default()
     }
 
-    /// `namespace`: the labels of the pod's namespace.
+    /// Whether the webhook would be called for this pod. `namespace` holds the labels of the pod's namespace.
     pub fn covers(&self, pod: &Pod, namespace: &BTreeMap<String, String>) -> bool {
         let none = BTreeMap::new();
         label_selector::matches(namespace, &self.namespaces)
@@ -135,17 +138,18 @@ impl WebhookSelectors {
     }
 }
 
+/// A pod that the watchdog may have to evict or label.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Candidate {
     pub namespace: String,
     pub name: String,
     pub uid: String,
-    /// Unix time in seconds.
+    /// When the pod was created, as Unix time in seconds.
     pub created: i64,
 }
 
-/// Order of evictions: namespaces take turns, and the youngest pods of a namespace come first. So a successor
-/// that lacks its sidecar too goes before further pods do.
+/// Sorts the candidates for eviction: round robin over the namespaces, and youngest first within each. So a replacement
+/// that also lacks its sidecar is evicted before further old pods are.
 pub fn in_turn(mut candidates: Vec<Candidate>) -> Vec<Candidate> {
     candidates.sort_by(|a, b| (&a.namespace, b.created, &a.name).cmp(&(&b.namespace, a.created, &b.name)));
     let mut turns = BTreeMap::<String, usize>::new();
@@ -161,7 +165,8 @@ pub fn in_turn(mut candidates: Vec<Candidate>) -> Vec<Candidate> {
     in_turn.into_iter().map(|(_, candidate)| candidate).collect()
 }
 
-/// Time between two evictions; `None` for no limit.
+/// The minimum time between two evictions at a rate of `per_minute`. `None`, which means no limit, if the rate is 0 or
+/// less.
 pub fn pace(per_minute: i32) -> Option<Duration> {
     let per_minute = u32::try_from(per_minute).ok().filter(|limit| *limit > 0)?;
     Some(Duration::from_mins(1) / per_minute)

@@ -1,6 +1,6 @@
-//! Warns the user who applies a resource about the objects that it names and that do not exist.
+//! Builds the admission warnings for a user who applies a Dapr resource that names a missing app, pub/sub or Secret.
 //!
-//! Files are applied in any order, so the missing object may be the next one. The warnings say so.
+//! Manifests are applied in any order, so the missing object may be the next to be applied. The warnings say so.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use super::apps::Apps;
 
-/// Warnings for one resource, and Secrets that are looked up for it.
+/// Max warnings of one rule for a resource, and max Secrets that are looked up for it.
 const MOST: usize = 8;
 
 /// An AdmissionReview whose objects are not parsed yet.
@@ -34,14 +34,15 @@ struct Request<'a> {
     old_object: Option<&'a RawValue>,
 }
 
-/// A resource that is created or changed.
+/// The Dapr resource that an admission request creates or changes.
 #[derive(Debug)]
 pub struct Applied {
     pub namespace: Namespace,
     object: Arc<rules::Object>,
 }
 
-/// The resource of an AdmissionReview, unless it is too large, or at most its metadata changes.
+/// Extracts the Dapr resource from an AdmissionReview. Returns `None` if there is nothing to check: the resource is too
+/// large, or its `spec`, `scopes` and `auth` are unchanged.
 pub fn read(body: &[u8]) -> Option<Applied> {
     let Review { request } = serde_json::from_slice(body).ok()?;
     let [new, old] =
@@ -52,12 +53,13 @@ pub fn read(body: &[u8]) -> Option<Applied> {
     Some(Applied { namespace: Namespace::parse(object.namespace()).ok()?, object: object.into() })
 }
 
-/// Empty if the body is no AdmissionReview.
+/// The UID of the request in an AdmissionReview. Empty if the body is not an AdmissionReview.
 pub fn uid(body: &[u8]) -> String {
     serde_json::from_slice(body).map(|review: Review<'_>| review.request.uid).unwrap_or_default()
 }
 
-/// The AdmissionReview that accepts the resource.
+/// Builds the AdmissionReview that answers the request `uid`. It always allows the resource, and carries the
+/// `warnings`.
 pub fn answer(uid: &str, warnings: &[String]) -> String {
     let response = json!({ "uid": uid, "allowed": true, "warnings": warnings });
     json!({ "apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview", "response": response }).to_string()
@@ -69,11 +71,12 @@ impl Applied {
         self.object.json()["spec"]["pubsubname"].as_str()
     }
 
-    /// The names of the Secrets to look up.
+    /// The names of the first few Secrets that the resource refers to, for the caller to look up.
     pub fn secrets(&self) -> Vec<String> {
         self.inventory().wanted_secrets().into_iter().map(|(_, name)| name).take(MOST).collect()
     }
 
+    /// Warnings about the references to the Secrets named in `missing`.
     pub fn about_secrets(&self, missing: &[String]) -> Vec<String> {
         let mut inventory = self.inventory();
         for name in missing {
@@ -82,6 +85,7 @@ impl Applied {
         self.warnings(&inventory, &MISSING_SECRET)
     }
 
+    /// Warnings about app ids in the resource's scopes that are not among `apps`.
     pub fn about_scopes(&self, apps: &Apps) -> Vec<String> {
         let json = self.object.json();
         let scopes = [&json["scopes"], &json["spec"]["scopes"]].into_iter().filter_map(Value::as_array).flatten();
@@ -93,7 +97,8 @@ impl Applied {
         self.warnings(&inventory, &UNKNOWN_SCOPE)
     }
 
-    /// For a Subscription whose pub/sub does not exist. `components`: the names among which a similar one is sought.
+    /// Warnings for a Subscription whose pub/sub does not exist. `components` are the names of existing Components,
+    /// from which a similar name may be suggested.
     pub fn about_missing_pubsub(&self, components: &[String]) -> Vec<String> {
         let mut inventory = self.inventory();
         let component = |name| json!({ "apiVersion": Kind::Component.api_version(), "kind": "Component", "metadata": { "name": name } });

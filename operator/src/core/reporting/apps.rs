@@ -1,4 +1,7 @@
-//! The apps of a namespace, as far as the operator knows them, in the form in which the rules read them.
+//! The apps of a namespace, as far as the operator knows them from pods and Services.
+//!
+//! The checks of the crate `rules` need them, for example to find a scope that names no app. The status of a resource
+//! needs the number of sidecars in its scope.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,17 +13,19 @@ use crate::core::api_kind::ApiKind;
 use crate::core::distribution::app_configuration::DaprPod;
 use crate::core::encoding::object::{Object, Scopes};
 
-/// No Configuration can have this name.
+/// A placeholder for the Configuration of an app without pods, which is unknown. No real Configuration can have this
+/// name.
 const NOBODY: &str = "(nobody)";
 
 #[derive(Debug, Clone, Default)]
 pub struct Apps {
     pub pods: Vec<DaprPod>,
-    /// IDs of the apps that have a Service, as those without pods do too. `None` if Services are not known.
+    /// IDs of the apps that have a Service `<app id>-dapr`. This includes apps that currently have no pods. `None` if
+    /// the Services have not been listed.
     pub with_service: Option<BTreeSet<String>>,
 }
 
-/// Numbers of injected sidecars.
+/// The numbers of pods with an injected sidecar: in total, by app id, and by the Configuration that they name.
 #[derive(Debug, Default)]
 pub struct SidecarCounts<'a> {
     all: usize,
@@ -34,7 +39,8 @@ impl Apps {
             || self.pods.iter().any(|pod| pod.app_id() == app_id)
     }
 
-    /// Adds a pod for each app. Findings about these pods mean nothing.
+    /// Adds the apps to the `inventory` that the rules read, as one synthetic pod for each pair of app and
+    /// Configuration. Findings about these pods themselves are meaningless.
     pub fn add_to(&self, inventory: &mut Inventory, namespace: &str) {
         let running: BTreeSet<&str> = self.pods.iter().map(DaprPod::app_id).collect();
         let idle = self.with_service.iter().flatten().map(String::as_str).filter(|app| !running.contains(app));
@@ -42,7 +48,8 @@ impl Apps {
         apps.extend(self.pods.iter().map(|pod| (pod.app_id(), pod.configuration().unwrap_or_default())));
         let has_components = self.pods.iter().any(|pod| pod.has_components);
         for (number, (app, configuration)) in apps.into_iter().enumerate() {
-            // The port may be a default of the Namespace, so every app counts as having one.
+            // The app port may come from a default on the Namespace, which is not known here. So every app counts as
+            // having one.
             let annotations =
                 json!({ ENABLED.key: "true", APP_ID.key: app, CONFIG.key: configuration, APP_PORT.key: "80" });
             let mut metadata = json!({ "name": number.to_string(), "annotations": annotations });
@@ -72,6 +79,8 @@ impl Apps {
 }
 
 impl SidecarCounts<'_> {
+    /// The number of sidecars that the object is meant for: those whose pod names it if it is a Configuration, or else
+    /// those in its scopes.
     pub fn in_scope(&self, kind: ApiKind, object: &Object) -> usize {
         match (kind, &object.scopes) {
             (ApiKind::Configuration, _) => self.by_configuration.get(object.key.name.as_str()).copied().unwrap_or(0),

@@ -1,8 +1,9 @@
-//! The status of a resource: its conditions, and the number of sidecars in its scope.
+//! The status of a Dapr resource: its conditions `Valid` and `Ready`, and the number of sidecars in its scope.
 //!
-//! Helm and Flux judge every resource by kstatus. That waits while `Ready` is `False` or `Unknown`, and until an
-//! `observedGeneration` beside the conditions is up to date. So findings are in the condition `Valid`, which it ignores,
-//! and there is no such field. `Valid` comes first, because the columns of `kubectl get` read the first condition.
+//! Helm and Flux judge every resource with the library kstatus, which waits while `Ready` is `False` or `Unknown`, and
+//! while `status.observedGeneration` is out of date. So problems are reported in the condition `Valid`, which kstatus
+//! ignores, and the status has no `observedGeneration` outside its conditions. `Valid` comes first, because the columns
+//! of `kubectl get` read the first condition.
 
 use std::borrow::Cow;
 
@@ -11,31 +12,34 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 const READY: &str = "Ready";
-/// The type of the condition with the findings, and the reason of a resource without any.
+/// The type of the condition that reports problems. It is also the reason of a resource that has no problem.
 const VALID: &str = "Valid";
 const CHECKED: &str = "No mistake was found. Sidecars do not report whether they could load the resource";
 const CHECKED_ALONE: &str = "No mistake was found, but the namespace has too many resources to follow the references \
                              between them. Sidecars do not report whether they could load the resource";
 const NOT_CHECKED: &str = "The resource is too large to be checked here: use `kubectl dapr analyze`";
-/// Problems that a message names.
+/// Max problems that the message of a condition names.
 pub const NAMED: usize = 5;
 
 /// Something that the owner of a resource should correct.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Problem {
-    /// Whether the resource does not work, as opposed to probably not doing what was meant.
+    /// True if the resource does not work. False for a warning, which means that it probably does not do what was
+    /// intended.
     pub is_error: bool,
     pub reason: &'static str,
     /// What is wrong, and what to do.
     pub note: String,
 }
 
-/// Whether the rules saw the other objects of the namespace.
+/// How thoroughly the rules have checked a resource.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Checked {
+    /// The resource was checked together with the others of its namespace, including the references between them.
     Together,
+    /// The resource was checked on its own, because the namespace's resources are too large to be checked together.
     Alone,
-    /// The resource is too large.
+    /// The resource was not checked, because it is too large.
     Not,
 }
 
@@ -51,6 +55,7 @@ pub enum StatusMode {
     Off,
 }
 
+/// The status that a resource should have.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Status {
     mode: StatusMode,
@@ -61,10 +66,11 @@ pub struct Status {
     sidecars: usize,
 }
 
-/// The fingerprint of a status, by which two are compared. The default is that of a resource without a status.
+/// The fingerprint of a status, for comparing the desired status with the stored one. The default value is the
+/// fingerprint of a resource without a status.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Digest {
-    /// The condition `Valid`, which release 1.19.0 does not write.
+    /// The value of the condition `Valid`. `None` if it is absent, as in a status that release 1.19.0 wrote.
     pub is_valid: Option<bool>,
     pub is_ready: Option<bool>,
     /// Hash of reason and message.
@@ -73,16 +79,17 @@ pub struct Digest {
     pub sidecars: usize,
 }
 
-/// What is kept of the status in the API server.
+/// A summary of the status that the resource currently has in the API server.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StoredStatus {
     pub digest: Digest,
-    /// `lastTransitionTime`.
+    /// The `lastTransitionTime` of the first condition.
     pub since: Box<str>,
 }
 
 impl Status {
-    /// `problems`: the worst first.
+    /// Builds the status from the resource's `problems`, which must be sorted worst first. `sidecars` is the number of
+    /// sidecars in its scope.
     pub fn new(mode: StatusMode, problems: &[Problem], checked: Checked, generation: i64, sidecars: usize) -> Self {
         let mut notes: Vec<&str> = problems.iter().take(NAMED).map(|problem| problem.note.as_str()).collect();
         notes.extend((problems.len() > NAMED).then_some("`kubectl dapr analyze` names further problems"));
@@ -107,7 +114,10 @@ impl Status {
         Digest { is_valid: Some(self.is_valid), is_ready, text, generation: self.generation, sidecars: self.sidecars }
     }
 
-    /// For a merge patch, in which null removes the status. `now`: in the form of RFC 3339.
+    /// The value of `status` for a merge patch. With [`StatusMode::Off`] it is null, which removes the status.
+    ///
+    /// `now` is the current time in RFC 3339. It becomes the `lastTransitionTime`, unless `Valid` has the same value in
+    /// `stored`.
     pub fn to_json(&self, stored: Option<&StoredStatus>, now: &str) -> Value {
         if self.mode == StatusMode::Off {
             return Value::Null;
@@ -148,7 +158,8 @@ struct Condition {
 }
 
 impl StoredStatus {
-    /// `None` if no release of the operator has written the JSON.
+    /// Parses the JSON of a resource's `status`. Returns `None` if it lacks the shape that this operator's releases
+    /// write.
     pub fn read(json: &str) -> Option<Self> {
         let Stored { conditions, sidecars_in_scope: sidecars } = serde_json::from_str(json).ok()?;
         let holds = |name| conditions.iter().find(|found| found.r#type == name).map(|found| found.status == "True");

@@ -1,6 +1,7 @@
-//! A resource as its author wrote it, for the rules, and the status that it has.
+//! The *manifest* of a Dapr resource: its JSON as the author wrote it, which the crate `rules` checks for mistakes, and
+//! a summary of its current status.
 //!
-//! It stays text, which takes a tenth of the memory of parsed JSON.
+//! The JSON is kept as text, which takes a tenth of the memory of parsed JSON.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +20,7 @@ use crate::core::encoding::raw_json::{RawMap, raw_map, raw_text};
 pub struct Manifest {
     pub uid: Box<str>,
     pub generation: i64,
-    /// Without the status, and without the metadata that no rule reads.
+    /// The resource's JSON, without its status and without the metadata that no rule reads.
     pub json: Box<str>,
     pub status: Option<StoredStatus>,
 }
@@ -35,7 +36,7 @@ struct Metadata<'a> {
 }
 
 impl Manifest {
-    /// What cannot be read is left out.
+    /// Builds the manifest from a stored resource. This never fails: parts that cannot be parsed are left out.
     pub fn read(kind: ApiKind, json: &str) -> Self {
         let mut members: RawMap<'_> = serde_json::from_str(json).unwrap_or_default();
         let metadata = members.get("metadata").and_then(|raw| serde_json::from_str(raw.get()).ok());
@@ -54,6 +55,7 @@ impl Manifest {
         self.status.as_ref().map(|status| status.digest).unwrap_or_default()
     }
 
+    /// Whether the resource's annotation [`SUPPRESS_ANNOTATION`] turns off reports of this problem.
     pub fn suppresses(&self, problem: &ObjectProblem) -> bool {
         self.suppressed().is_some_and(|words| problem.is_suppressed_by(&words))
     }
@@ -65,7 +67,7 @@ impl Manifest {
         serde_json::from_str(metadata.annotations.get(SUPPRESS_ANNOTATION)?.get()).ok()
     }
 
-    /// Whether at most the status differs.
+    /// Whether the two manifests are equal apart from their status.
     pub fn has_same_content(&self, other: &Self) -> bool {
         (&self.uid, self.generation, &self.json) == (&other.uid, other.generation, &other.json)
     }

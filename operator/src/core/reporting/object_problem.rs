@@ -1,4 +1,5 @@
-//! Problems with objects, to be reported to their owners.
+//! The problems that the operator runs into while serving a Dapr resource, such as a missing Secret, and the texts with
+//! which conditions and Kubernetes Events report them to the resource's owner.
 
 use std::sync::Arc;
 
@@ -11,7 +12,7 @@ use crate::core::distribution::sidecar_version::SidecarVersion;
 use crate::core::encoding::object::ObjectKey;
 use crate::core::encoding::template::{Absence, MissingValue};
 
-/// Characters of a note. The name in a reference may have a megabyte.
+/// Max characters of a problem's description. It may quote the name in a reference, which can be a megabyte long.
 const LONGEST_NOTE: usize = 1024;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -20,16 +21,18 @@ pub enum ObjectProblem {
     Unreadable(Arc<str>),
     /// A reference to a Secret has no current value.
     Unresolved(MissingValue),
-    /// This field of a newer CRD refers to a Secret.
+    /// The field with this path is from a newer CRD and refers to a Secret, which the operator therefore does not
+    /// resolve.
     SecretInNewerField(Arc<str>),
     /// Sidecars of 1.19 would skip this WorkflowAccessPolicy. Names the field, what was found and what is allowed.
     InvalidPolicy(Arc<str>),
-    /// A sidecar was sent a WorkflowAccessPolicy without some grants. `reason` concerns the first of them.
+    /// A sidecar was sent a WorkflowAccessPolicy without the grants that it cannot enforce. `reason` says why the first
+    /// of them was removed.
     Withheld { app_id: AppId, version: SidecarVersion, reason: Arc<str> },
 }
 
 impl ObjectProblem {
-    /// For conditions and Events.
+    /// The value of the field `reason` in conditions and Events.
     pub fn reason(&self) -> &'static str {
         match self {
             Self::Unreadable(_) => "Unreadable",
@@ -46,7 +49,8 @@ impl ObjectProblem {
         }
     }
 
-    /// `annotation` may name its reason, or the rule by which `kubectl dapr analyze` finds the same.
+    /// Whether `annotation`, the value of a resource's annotation for suppressing findings, covers this problem. It may
+    /// name the problem's reason, or the rule by which `kubectl dapr analyze` finds the same problem.
     pub fn is_suppressed_by(&self, annotation: &str) -> bool {
         let rule = match self {
             Self::Unresolved(MissingValue { absence: Absence::Key, .. }) => Some(&MISSING_SECRET_KEY),
@@ -97,8 +101,8 @@ impl ObjectProblem {
 pub struct ProblemReport {
     pub kind: ApiKind,
     pub key: ObjectKey,
-    /// Empty if it cannot be read.
+    /// The object's UID; empty if the object cannot be read.
     pub uid: String,
-    /// `None`: the last reported problem is solved.
+    /// The new problem, or `None` if the last reported one is resolved.
     pub problem: Option<ObjectProblem>,
 }

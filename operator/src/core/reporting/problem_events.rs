@@ -1,4 +1,6 @@
-//! Decides which problems of resources get an Event: each when it appears, and the end of the last one.
+//! Decides which Kubernetes Events are created for the problems of Dapr resources. A problem gets one Event when it
+//! appears, and a resource gets one when its last problem is gone. Each namespace has a budget of Events, and new
+//! problems beyond it are reported later.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,14 +12,16 @@ use super::condition::{NAMED, Problem};
 use super::review::{Name, Verdict};
 use crate::core::Uptime;
 
-/// The time over which the recorder limits the Events of a namespace.
+/// The sliding window of the budget. The Event recorder limits each namespace over the same time.
 const WINDOW: Duration = Duration::from_mins(10);
-/// Of the 50 Events that it allows in this time. The others remain for workloads and pods.
+/// Max Events about resources for a namespace within [`WINDOW`]. The recorder allows 50, and the remainder is left for
+/// Events about workloads and pods.
 const ERRORS: usize = 40;
-/// Problems that are no errors get an Event only while there were fewer than these.
+/// A problem that is only a warning gets an Event only while the namespace has had fewer Events than this within
+/// [`WINDOW`]. That leaves room for errors.
 const WARNINGS: usize = 25;
 
-/// A new problem of a resource, or with `None` the end of all.
+/// An Event to create: the result of a resource's check, and its new problem, or `None` if all its problems are gone.
 pub type News<'a> = (&'a Verdict, Option<&'a Problem>);
 
 #[derive(Debug, Default)]
@@ -25,14 +29,15 @@ pub struct ProblemEvents(BTreeMap<Namespace, Reported>);
 
 #[derive(Debug, Default)]
 struct Reported {
-    /// For each resource with problems, the hash of its UID and those of the problems that had an Event.
+    /// For each resource with problems: the hash of its UID, and the hashes of the problems that were already reported.
     problems: BTreeMap<Name, (u64, Vec<u64>)>,
-    /// Events of the last [`WINDOW`].
+    /// The times of the namespace's Events within the last [`WINDOW`].
     times: Vec<Uptime>,
 }
 
 impl ProblemEvents {
-    /// Also returns when to ask again, if there are more Events than may be sent now.
+    /// Returns the Events to create for the latest `verdicts` of a namespace, and records them as sent. If the budget
+    /// has deferred some, it also returns when to call again.
     pub fn news<'a>(
         &mut self,
         namespace: &Namespace,
@@ -55,7 +60,8 @@ impl ProblemEvents {
                 times.extend(is_news.then_some(now));
                 continue;
             }
-            // The leader that wrote the status has sent the Events too.
+            // If the stored status already names these problems, the leader that wrote it has also created their
+            // Events.
             let is_stored = verdict.manifest.status.as_ref().is_some_and(|s| s.digest.text == status.digest().text);
             let mut told_now = Vec::new();
             for problem in verdict.problems.iter().take(NAMED) {

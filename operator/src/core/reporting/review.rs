@@ -1,4 +1,7 @@
-//! Finds the problems of all resources of a namespace: those that the operator meets, and the findings of the rules.
+//! *Reviews* a namespace: checks all its Dapr resources, and computes the status that each should have.
+//!
+//! A resource's problems are those that the operator ran into while serving it, such as a missing Secret, and the
+//! findings of the crate `rules`.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
@@ -14,12 +17,12 @@ use super::object_problem::ObjectProblem;
 use crate::core::api_kind::ApiKind;
 use crate::core::encoding::object::Object;
 
-/// Bytes of the manifests that are parsed at the same time. That takes up to forty times as much memory. In a namespace
-/// with more, each resource is checked alone.
+/// Max total bytes of the manifests that are checked together, which requires parsing all of them at once. Parsed JSON
+/// takes up to forty times as much memory. In a larger namespace, each resource is checked on its own.
 const TOGETHER: usize = 1 << 20;
 
-/// The API server has accepted the object, so these come from CRDs of another release. The operator itself knows more
-/// about Secrets.
+/// Rules whose findings are not reported. The API server has accepted the object, so findings about its schema only
+/// mean that the CRDs are of another release. Missing Secrets are reported from the operator's own lookups instead.
 static IGNORED: [&Rule; 6] = [
     &rule::UNKNOWN_FIELD,
     &rule::UNKNOWN_API,
@@ -32,7 +35,7 @@ static IGNORED: [&Rule; 6] = [
 /// Kind and name of a resource.
 pub type Name = (ApiKind, Arc<str>);
 
-/// A namespace at one moment.
+/// The input of a review: the apps and resources of a namespace at one moment.
 #[derive(Debug)]
 pub struct Snapshot {
     pub namespace: Namespace,
@@ -44,20 +47,22 @@ pub struct Snapshot {
 pub struct Resource {
     pub name: Name,
     pub manifest: Arc<Manifest>,
-    /// The last version that could be read.
+    /// The last version of the resource that the operator could parse, if any.
     pub object: Option<Arc<Object>>,
+    /// The problem that the operator has with serving the resource, if any.
     pub problem: Option<ObjectProblem>,
-    /// Whether one of its Secrets is being looked up.
+    /// Whether one of the resource's Secrets is still being fetched.
     pub is_waiting: bool,
 }
 
+/// The result of a review for one resource.
 #[derive(Debug)]
 pub struct Verdict {
     pub name: Name,
     pub manifest: Arc<Manifest>,
-    /// The worst first.
+    /// The resource's problems, worst first.
     pub problems: Vec<Problem>,
-    /// `None` while it is not known yet.
+    /// The status that the resource should have; `None` while one of its Secrets is still being fetched.
     pub status: Option<Status>,
 }
 
@@ -89,7 +94,7 @@ pub fn review(snapshot: Snapshot, mode: StatusMode) -> Vec<Verdict> {
     resources.into_iter().map(verdict).collect()
 }
 
-/// Returns the problems by kind and name.
+/// Runs the rules on all `objects` together. Returns the problems of each object, by its kind and name.
 fn analyze(
     namespace: &Namespace,
     apps: &Apps,
@@ -109,7 +114,8 @@ fn analyze(
     found
 }
 
-/// The worst first, and one more than a message names.
+/// Converts findings into problems, errors before warnings. Keeps one more than a status message names, so that the
+/// message can say that there are more.
 fn problems(findings: &[Finding]) -> Vec<Problem> {
     let of =
         |severity| findings.iter().filter(move |found| found.severity == severity && !IGNORED.contains(&found.rule));
@@ -121,7 +127,7 @@ fn problems(findings: &[Finding]) -> Vec<Problem> {
     of(Severity::Error).chain(of(Severity::Warning)).take(NAMED + 1).map(problem).collect()
 }
 
-/// Events take only reasons that live for ever.
+/// The rule's reason as a `&'static str`, which the type for Events requires.
 fn reason(rule: &Rule) -> &'static str {
     static REASONS: LazyLock<BTreeMap<&str, String>> =
         LazyLock::new(|| rule::ALL.iter().map(|rule| (rule.code, rule.reason())).collect());

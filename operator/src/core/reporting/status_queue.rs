@@ -1,7 +1,8 @@
-//! Decides which status is written next.
+//! Orders and rate-limits the writes of the status of Dapr resources.
 //!
-//! Namespaces take turns. Within one, changed conditions come first, and changed numbers of sidecars last. If the same
-//! status has to be written again, because the write failed or somebody reverted it, the pauses grow.
+//! Namespaces are served round robin. Within a namespace, changed conditions come first, and mere changes of the number
+//! of sidecars last. If the same status has to be written again, because the write failed or somebody reverted it, the
+//! writes back off exponentially.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound::{Excluded, Unbounded};
@@ -16,13 +17,14 @@ use super::manifest::Manifest;
 use super::review::{Name, Verdict};
 use crate::core::Uptime;
 
-/// Pauses between two writes of one resource. They grow only while the status is the same.
+/// Backoff between two writes of one resource. It grows only while the same status is written repeatedly.
 const PAUSES: Backoff = Backoff { first: Duration::from_secs(1), longest: Duration::from_mins(10) };
-/// Pause after a write of a resource before only its number of sidecars is written, which changes with every pod.
+/// Minimum time after a resource's last write before a write that changes only its number of sidecars. That number
+/// changes with every pod.
 const COUNT_PAUSE: Duration = Duration::from_secs(5);
-/// Pause between two such writes of any resources.
+/// Minimum time between two writes that change only a number of sidecars, across all resources.
 const COUNTS_PAUSE: Duration = Duration::from_millis(200);
-/// Pause for a namespace in which the right is missing.
+/// How long a namespace is skipped after a write there failed for lack of permission.
 const FORBIDDEN_FOR: Duration = Duration::from_mins(10);
 
 #[derive(Debug)]
@@ -33,25 +35,29 @@ pub struct Write {
     due: Uptime,
 }
 
+/// The priority of a write, highest first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Urgency {
+    /// A condition has changed.
     Condition,
     /// The first status of a resource without problems.
     First,
+    /// Only the number of sidecars has changed.
     Count,
 }
 
+/// The last write of a resource's status.
 #[derive(Debug)]
 struct Attempt {
     at: Uptime,
     digest: Digest,
-    /// Writes of this status in a row.
+    /// How many times in a row this same status was written.
     number: u32,
 }
 
 #[derive(Debug, Default)]
 struct Pending {
-    /// By [`Urgency`], each in the order in which they are due.
+    /// One queue for each [`Urgency`], sorted by the time at which the writes are due.
     writes: [VecDeque<Write>; 3],
     attempts: BTreeMap<Name, Attempt>,
     not_before: Uptime,
@@ -60,13 +66,14 @@ struct Pending {
 #[derive(Debug, Default)]
 pub struct StatusQueue {
     namespaces: BTreeMap<Namespace, Pending>,
-    /// The namespace of the last write.
+    /// The namespace of the last write, after which the round robin continues.
     last: Option<Namespace>,
+    /// The earliest time for the next write that changes only a number of sidecars.
     next_count: Uptime,
 }
 
 impl StatusQueue {
-    /// Replaces the writes of a namespace.
+    /// Replaces the queued writes of a namespace. Queues one for each verdict whose status differs from the stored one.
     pub fn set(&mut self, namespace: &Namespace, verdicts: impl IntoIterator<Item = Verdict>) {
         let pending = self.namespaces.entry(namespace.clone()).or_default();
         pending.writes = Default::default();
@@ -120,12 +127,12 @@ impl StatusQueue {
         })
     }
 
-    /// The operator may not write a status in this namespace.
+    /// Suspends the writes of a namespace for a while, because the operator lacks the permission there.
     pub fn forbid(&mut self, namespace: &Namespace, now: Uptime) {
         self.namespaces.entry(namespace.clone()).or_default().not_before = now + FORBIDDEN_FOR;
     }
 
-    /// Forgets writes that no longer delay another one.
+    /// Forgets past writes that are too old to affect the backoff, and namespaces with nothing left to remember.
     pub fn sweep(&mut self, now: Uptime) {
         self.namespaces.retain(|_, pending| {
             pending.attempts.retain(|_, last| now < last.at + 2 * PAUSES.after(last.number).max(COUNT_PAUSE));

@@ -1,11 +1,12 @@
-//! Decides which workload owns the Service of an app id.
+//! Decides which workload owns the Service `<app id>-dapr`, and whether that Service must be created, updated or
+//! deleted.
 //!
-//! The current owner keeps the Service while it exists and Dapr is enabled on it, with one exception: a workload
-//! with replicas wins over one that is scaled to 0. If no candidate owns the Service, the oldest wins. The decision
-//! depends only on the workloads and the owner named in the Service, so all replicas of the operator come to the
-//! same one.
+//! Every Dapr-enabled workload *claims* the Service of its app id, and several may claim the same one. The current
+//! owner keeps the Service while it claims it, with one exception: a workload with replicas wins over one that is
+//! scaled to 0. If no claimant owns the Service, the oldest wins. The decision depends only on the workloads and on the
+//! owner named in the Service, so all replicas of the operator reach the same one.
 //!
-//! A workload that cannot be read keeps its claim.
+//! A workload that becomes unreadable keeps its last claim.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,13 +27,14 @@ impl std::fmt::Display for ServiceKey {
     }
 }
 
+/// The result of parsing a workload.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Reading {
     Whole(Box<Workload>),
     Unreadable {
         key: WorkloadKey,
         uid: String,
-        /// The field, what was found and what is allowed.
+        /// A message that names the invalid field, the value that was found, and what is allowed.
         problem: String,
     },
 }
@@ -40,12 +42,13 @@ pub enum Reading {
 /// What the caller must do after a change.
 #[derive(Debug, Default, PartialEq)]
 pub struct Effects {
+    /// The Services to reconcile.
     pub reconcile: BTreeSet<ServiceKey>,
-    /// Workloads with a new problem.
+    /// The workloads with a problem that has not been reported yet.
     pub refused: Vec<Refused>,
 }
 
-/// A workload that is enabled but can have no Service.
+/// A workload that has Dapr enabled but cannot get a Service, for example because its app id is invalid.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Refused {
     pub key: WorkloadKey,
@@ -56,7 +59,7 @@ pub struct Refused {
 /// All workloads that claim a Service.
 #[derive(Debug)]
 pub struct Owners {
-    /// The reconciled kinds, with whether all workloads of the kind are known.
+    /// The kinds of workloads that are reconciled, and for each whether its initial list has arrived.
     kinds: BTreeMap<WorkloadKind, bool>,
     claims: BTreeMap<WorkloadKey, (Workload, Claim)>,
     by_service: BTreeMap<ServiceKey, BTreeSet<WorkloadKey>>,
@@ -64,7 +67,7 @@ pub struct Owners {
 }
 
 impl Owners {
-    /// `kinds`: the reconciled kinds. Workloads of other kinds never own a Service.
+    /// Starts without any workloads. Only workloads of the given `kinds` can own a Service.
     pub fn new(kinds: &[WorkloadKind]) -> Self {
         Self {
             kinds: kinds.iter().map(|kind| (*kind, false)).collect(),
@@ -154,7 +157,7 @@ impl Owners {
         }
     }
 
-    /// Adds the Services whose claims change to `changed`.
+    /// Stores a workload's claim in place of its previous one. Adds the Services that this affects to `changed`.
     fn add_claim(&mut self, workload: Workload, claim: Claim, changed: &mut BTreeSet<ServiceKey>) {
         let key = workload.key.clone();
         if self.claims.get(&key).is_some_and(|(known, _)| *known == workload) {
@@ -197,7 +200,7 @@ pub enum Action {
     Keep,
     Create(Value),
     Replace(Value),
-    /// No workload claims it. Delete it if its owner confirms that.
+    /// No workload claims the Service. The caller deletes it once a fresh read of this owner confirms that.
     Orphaned(Owner),
 }
 
@@ -217,7 +220,8 @@ pub struct Owner {
 }
 
 impl Candidates {
-    /// `present`: the Service as it exists now.
+    /// Chooses the owner of the Service, and the write that it needs. `present` is the Service as it exists now, if it
+    /// does.
     pub fn decide(&self, present: Option<&Value>, mtls: Mtls) -> Decision {
         let keep = Decision { action: Action::Keep, owner: None, losers: Vec::new() };
         let owner = present.and_then(|present| self.owner_of(present));
@@ -226,7 +230,8 @@ impl Candidates {
             // The owner may still claim the Service; its kind was not listed yet.
             return keep;
         }
-        // A user has made it for a sidecar of their own. It cannot become headless.
+        // A Service with a cluster IP and no owning workload was made by a user for their own sidecar. It cannot become
+        // headless, so it is left alone.
         let address = present.and_then(|present| present["spec"]["clusterIP"].as_str());
         if owner.is_none() && !matches!(address, None | Some("" | "None")) {
             return keep;
@@ -248,7 +253,8 @@ impl Candidates {
         }
     }
 
-    /// `None` if no controller of a reconciled kind is named.
+    /// The workload that the Service's owner references name as its controller. `None` if there is none of a reconciled
+    /// kind.
     fn owner_of(&self, service: &Value) -> Option<Owner> {
         let references = service["metadata"]["ownerReferences"].as_array()?;
         let reference = references.iter().find(|reference| reference["controller"] == true)?;

@@ -1,20 +1,21 @@
-//! When a Service is reconciled again.
+//! Rate-limits the reconciliation of one Service.
 //!
-//! Failures are retried with growing pauses, but a change is handled at once. If a Service has to be written again and
-//! again, another controller reverts it. Then changes have to wait as well, for growing pauses, so that two controllers
-//! never write in a loop.
+//! A failure is retried with exponential backoff, but a change that arrives meanwhile is handled at once. If the
+//! Service has to be written again and again, another controller is probably reverting it. Then changes are delayed by
+//! a backoff as well, so that the two controllers never write in a tight loop.
 
 use std::time::{Duration, Instant};
 
 use runtime::Backoff;
 
-/// Pauses after failures. Upstream's values.
+/// Backoff after failed reconciliations. The values are those of upstream's operator.
 const RETRY_BACKOFF: Backoff = Backoff { first: Duration::from_millis(5), longest: Duration::from_secs(1000) };
-/// Consecutive writes of one Service without a pause, for changes made by a person.
+/// Number of consecutive writes of a Service that cause no delay, so that a person's edits are handled at once.
 const FREE_WRITES: u32 = 2;
-/// Pauses between further writes.
+/// Backoff after each consecutive write beyond [`FREE_WRITES`].
 const WRITE_BACKOFF: Backoff = Backoff { first: Duration::from_millis(100), longest: Duration::from_secs(1000) };
-/// After this time without a write, or twice the last pause, writes are counted from zero.
+/// The count of consecutive writes is reset after this long without a write, or after twice the last backoff if that is
+/// longer.
 const QUIET: Duration = Duration::from_mins(1);
 
 /// The result of reconciling a Service.
@@ -25,14 +26,14 @@ pub enum Outcome {
     Failed,
 }
 
-/// Consecutive results of one Service.
+/// Counts of a Service's consecutive failures and writes, from which the caller decides what to report.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Streak {
-    /// Failures in a row, including this one.
+    /// Number of consecutive failures, including this reconciliation; 0 if it succeeded.
     pub failures: u32,
-    /// Failures that ended with this result.
+    /// If this reconciliation succeeded: the number of consecutive failures before it.
     pub recovered_from: u32,
-    /// Writes, each soon after the previous one.
+    /// Number of consecutive writes without a quiet period between them.
     pub writes: u32,
 }
 
@@ -45,12 +46,13 @@ pub struct Pacing {
 }
 
 impl Pacing {
-    /// How long the next attempt must wait; `None` if it may begin.
+    /// How much longer the next reconciliation must wait because of repeated writes; `None` if it may begin now.
     pub fn pause(&self, now: Instant) -> Option<Duration> {
         Some((self.written? + gap(self.writes)).saturating_duration_since(now)).filter(|pause| !pause.is_zero())
     }
 
-    /// Also returns when to reconcile again without a change. After `None` there is nothing left to remember.
+    /// Records the outcome of a reconciliation. Returns the counts, and when to reconcile again even if nothing
+    /// changes. If that time is `None`, the caller can drop this `Pacing`.
     pub fn done(&mut self, outcome: Outcome, now: Instant) -> (Streak, Option<Instant>) {
         let failures = std::mem::take(&mut self.failures);
         match outcome {
@@ -72,7 +74,7 @@ impl Pacing {
     }
 }
 
-/// Pause after this many consecutive writes.
+/// The delay that is required after `writes` consecutive writes.
 fn gap(writes: u32) -> Duration {
     WRITE_BACKOFF.after(writes.saturating_sub(FREE_WRITES))
 }

@@ -1,4 +1,8 @@
 //! Decides which sidecars receive an event, and which events a sidecar missed while it was disconnected.
+//!
+//! For most kinds, a change simply goes to the open streams of all apps in scope. Sidecars never list Configurations,
+//! HTTPEndpoints and Resiliencies again, so for these *remembered* kinds the index records each sidecar's copy, and
+//! sends the difference between that copy and the current version.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,6 +18,7 @@ use crate::core::distribution::object_version::{Change, Event, ObjectVersion};
 use crate::core::distribution::sidecars::{SidecarCopy, SidecarId};
 
 impl Index {
+    /// Turns the change of an object, if there is one, into events in `effects`.
     pub(super) fn deliver(&mut self, kind: ApiKind, change: Option<ObjectChange>, effects: &mut Effects) {
         let Some(ObjectChange { name, transition, ends_unresolved, was_unreadable }) = change else {
             return;
@@ -29,7 +34,7 @@ impl Index {
         }
     }
 
-    /// Sends a change to every sidecar that is concerned.
+    /// Adds an event to `effects` for each open stream whose sidecar is affected by the transition.
     fn announce(&mut self, kind: ApiKind, name: &Arc<str>, transition: &Transition, effects: &mut Effects) {
         if !kind.is_remembered() {
             for (id, sidecar) in self.sidecars.iter() {
@@ -55,16 +60,17 @@ impl Index {
         }
     }
 
-    /// Called when an object can be read again. Meanwhile no sidecar was sent it a second time, so some may have
-    /// missed the last change.
+    /// Brings connected sidecars up to date on an object of a remembered kind that has become readable again. While it
+    /// was unreadable, it was not repeated to sidecars with an unknown copy, so some may have missed its last change.
     fn send_again(&mut self, kind: ApiKind, name: &Arc<str>, effects: &mut Effects) {
         for id in self.connected(kind).into_iter().filter(|_| kind.is_remembered()) {
             self.send_difference(kind, &id, name, effects);
         }
     }
 
-    /// Called when a stream ends. Until now the sidecar received every change, so it has the last version sent,
-    /// also if another operator sent it.
+    /// Records the sidecar's copies of a remembered kind just before its stream ends. While connected, the sidecar
+    /// received every change. So it is assumed to have the last announced version, even if another operator process
+    /// sent that.
     pub(super) fn record_received(&mut self, kind: ApiKind, id: &SidecarId) {
         if !kind.is_remembered() || !self.is_ready(kind) {
             return;
@@ -76,7 +82,8 @@ impl Index {
         for (name, entry) in self.objects.entries(kind).iter().filter(|(_, entry)| entry.is_for(&id.app_id)) {
             let was_sent = match own.as_deref() {
                 Some(own) => own == &**name,
-                // While the pods disagree, a sidecar is sent no Configuration. It may need the current one later.
+                // While the app's pods name different Configurations, its sidecars are sent none. A Configuration that
+                // can be repeated stays unknown, so that the sidecar still gets the current version later.
                 None => kind != ApiKind::Configuration || !entry.object.is_repeatable,
             };
             if entry.is_unreadable() || !was_sent {
@@ -88,8 +95,10 @@ impl Index {
         sidecar.mark_listed(kind);
     }
 
-    /// Called when a stream opens, and at the first list after that. Another replica may have listed unresolved
-    /// objects to the sidecar that this process never sent.
+    /// Marks the sidecar's copy as unknown for each object in its scope that this process has not announced to its app.
+    /// Another replica may have given the sidecar such an object in a list, with unresolved Secrets.
+    ///
+    /// Called when a stream opens, and again when the operator's first list of the kind arrives.
     pub(super) fn mark_unknown(&mut self, kind: ApiKind, id: &SidecarId) {
         let Some(sidecar) = self.sidecars.get_mut(id).filter(|sidecar| sidecar.has_stream(kind)) else {
             return;
@@ -106,7 +115,8 @@ impl Index {
         connected.map(|(id, _)| id.clone()).collect()
     }
 
-    /// Sends sidecars of these apps their Configuration if the pods now name another one.
+    /// Sends the sidecars of `apps`, whose pods have changed, the Configuration that now applies to them, if they lack
+    /// it.
     pub(super) fn send_configurations(&mut self, apps: &BTreeSet<String>, now: Uptime) -> Effects {
         let mut effects = Effects::at(now);
         if apps.is_empty() {
@@ -121,6 +131,7 @@ impl Index {
         effects
     }
 
+    /// Runs `mark_unknown` and `catch_up` for every sidecar, after the operator's first list from the API server.
     pub(super) fn catch_up_all(&mut self, kind: ApiKind, effects: &mut Effects) {
         let ids: Vec<SidecarId> = self.sidecars.iter().map(|(id, _)| id.clone()).collect();
         for id in ids {
@@ -129,13 +140,14 @@ impl Index {
         }
     }
 
+    /// Sends the sidecar an event for each object of a remembered kind on which it is out of date.
     pub(super) fn catch_up(&mut self, kind: ApiKind, id: &SidecarId, effects: &mut Effects) {
         for name in self.differences(kind, id) {
             self.send_difference(kind, id, &name, effects);
         }
     }
 
-    /// Names of the objects of which the sidecar lacks the current version.
+    /// Names of the objects for which the sidecar needs an event. Empty for kinds that are not remembered.
     pub(super) fn differences(&self, kind: ApiKind, id: &SidecarId) -> Vec<Arc<str>> {
         let Some(sidecar) = self.sidecars.get(id).filter(|_| kind.is_remembered() && self.is_ready(kind)) else {
             return Vec::new();
@@ -158,7 +170,8 @@ impl Index {
         sidecar.push(kind, name, change, version);
     }
 
-    /// The event that brings the sidecar up to date on one object of a remembered kind.
+    /// The event that brings the sidecar up to date on one object of a remembered kind. `None` if it needs none, or if
+    /// none can safely be sent.
     fn difference(&self, kind: ApiKind, id: &SidecarId, name: &str) -> Option<(Change, Arc<ObjectVersion>)> {
         if kind == ApiKind::Configuration && self.configuration_of(id) != Some(name) {
             return None;
@@ -172,7 +185,7 @@ impl Index {
                 SidecarCopy::Absent | SidecarCopy::Unknown => None,
             };
         };
-        // While references are being resolved, a sidecar keeps what it has.
+        // While the object's references to Secrets are not all resolved, a sidecar keeps the version that it has.
         let State::Whole(whole) = &entry.state else {
             return None;
         };
@@ -180,8 +193,8 @@ impl Index {
             SidecarCopy::Version(old) if old.object.has_same_spec(&whole.object) => return None,
             SidecarCopy::Version(_) | SidecarCopy::Uncertain(_) => Change::Updated,
             SidecarCopy::Absent => Change::Created,
-            // Replicas serve different forms of an object that cannot be read: the last good one, or one without
-            // the unreadable fields.
+            // An unreadable object is not repeated, because replicas serve different forms of it: the last good one, or
+            // one without the unreadable fields.
             SidecarCopy::Unknown if whole.object.is_repeatable && !entry.is_unreadable() => Change::Created,
             SidecarCopy::Unknown => return None,
         };
@@ -190,11 +203,13 @@ impl Index {
 }
 
 impl Transition {
+    /// The version that the app's sidecars may have had before this transition.
     fn had_by(&self, app: &AppId) -> Option<&Arc<ObjectVersion>> {
         self.old.iter().chain(&self.listed).find(|version| version.scopes.include(app))
     }
 
-    /// The event depends on whether the app was in scope before and is now.
+    /// The event for an app, if it needs one. The type depends on whether the app was in scope before, and whether it
+    /// is now.
     fn for_app(&self, app: &AppId) -> Option<(Change, &Arc<ObjectVersion>)> {
         let old = self.had_by(app);
         let new = self.new.as_ref().filter(|version| version.scopes.include(app));

@@ -1,4 +1,4 @@
-//! What comes out of the index.
+//! The output of a namespace's index. The index does no I/O, so each input returns the work that the caller has to do.
 
 use std::collections::BTreeSet;
 
@@ -11,15 +11,17 @@ use crate::core::reporting::object_problem::ProblemReport;
 /// What the caller must do after an input.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Effects {
-    /// To be put into the queues of these streams.
+    /// Events to put into the queues of the given update streams.
     pub events: Vec<(StreamId, Event)>,
     /// Names of Secrets to fetch.
     pub wanted: BTreeSet<String>,
-    /// Names of Secrets without any reference left.
+    /// Names of Secrets that no object refers to any more.
     pub released: BTreeSet<String>,
+    /// Problems of objects that have appeared or ended.
     pub reports: Vec<ProblemReport>,
-    /// Kinds for which waiting calls may now have an answer.
+    /// Kinds whose blocked gRPC calls must be woken, because the index may now be able to answer them.
     pub wakes: BTreeSet<ApiKind>,
+    /// The time of the input, with which the events are stamped.
     pub(super) now: Uptime,
 }
 

@@ -1,4 +1,7 @@
-//! The objects of a namespace, with the values of the Secrets to which they refer.
+//! The Dapr resources of one namespace, with the values of the Secrets to which they refer.
+//!
+//! To *render* an object is to fill those values into its JSON. Each update returns an [`ObjectChange`], from which the
+//! index derives the events for sidecars.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,7 +19,7 @@ use crate::core::reporting::object_problem::{ObjectProblem, ProblemReport};
 pub struct Stored {
     pub key: ObjectKey,
     pub uid: String,
-    /// Only empty in tests.
+    /// The object's `resourceVersion`. It is empty only in tests.
     pub resource_version: String,
     pub reading: Reading,
 }
@@ -26,14 +29,16 @@ pub struct Stored {
 pub struct ObjectChange {
     pub name: Arc<str>,
     pub transition: Option<Transition>,
-    /// Whether the object was resolved completely, or deleted: sidecars no longer keep it with unresolved references.
+    /// Whether the object has just become fully resolved, or was deleted. The index can then forget which sidecars
+    /// started with an unresolved version of it.
     pub ends_unresolved: bool,
-    /// Whether the stored object could not be read before.
+    /// Whether the previously stored version of the object was unreadable.
     pub was_unreadable: bool,
 }
 
 #[derive(Debug, Default)]
 struct KindObjects {
+    /// Whether the initial list of this kind has arrived from the API server.
     is_synced: bool,
     entries: BTreeMap<Arc<str>, Entry>,
     /// Objects of which only the name can be read, with the reason.
@@ -42,14 +47,15 @@ struct KindObjects {
 
 #[derive(Debug)]
 pub struct Objects {
-    /// In the order of [`ApiKind::ALL`].
+    /// The objects of each kind, in the order of [`ApiKind::ALL`].
     kinds: [KindObjects; ApiKind::ALL.len()],
     secrets: SecretIndex,
     memory: Memory,
 }
 
 impl Objects {
-    /// `synced`: the kinds without objects that were listed already, in the order of [`ApiKind::ALL`].
+    /// Creates an empty collection. `synced` says for each kind, in the order of [`ApiKind::ALL`], whether its initial
+    /// list has already arrived, and so had no objects in this namespace.
     pub fn new(synced: [bool; ApiKind::ALL.len()]) -> Self {
         let kinds = synced.map(|is_synced| KindObjects { is_synced, ..KindObjects::default() });
         Self { kinds, secrets: SecretIndex::default(), memory: Memory::default() }
@@ -63,7 +69,7 @@ impl Objects {
         self.kinds[kind.index()].is_synced
     }
 
-    /// Returns whether `kind` was listed for the first time.
+    /// Records that a list of `kind` has arrived from the API server. Returns whether it was the first.
     pub fn mark_synced(&mut self, kind: ApiKind) -> bool {
         !std::mem::replace(&mut self.kinds[kind.index()].is_synced, true)
     }
@@ -84,7 +90,7 @@ impl Objects {
         objects.entries.get(name).map_or_else(unreadable, Entry::problem)
     }
 
-    /// Names of the known objects that a list lacks.
+    /// Names of the known objects that are missing from a new list, and so were deleted.
     pub fn unlisted(&self, kind: ApiKind, listed: &[Stored]) -> Vec<String> {
         let objects = &self.kinds[kind.index()];
         let present: BTreeSet<&str> = listed.iter().map(|stored| stored.key.name.as_str()).collect();
@@ -92,12 +98,12 @@ impl Objects {
         known.filter(|name| !present.contains(name)).map(ToOwned::to_owned).collect()
     }
 
-    /// Counts all versions of the namespace, also those that only connections still need.
+    /// The counter of the memory of all versions in the namespace, including those that only connections still hold.
     pub fn memory(&self) -> &Memory {
         &self.memory
     }
 
-    /// Memory of versions that the objects themselves no longer need, in bytes.
+    /// Bytes of memory used by superseded versions, which only queues, connections and records of sidecars still hold.
     pub fn old_versions(&self) -> usize {
         let entries = self.kinds.iter().flat_map(|objects| objects.entries.values());
         self.memory.used().saturating_sub(entries.map(Entry::size).sum())
@@ -107,12 +113,13 @@ impl Objects {
         self.secrets.is_referenced(secret)
     }
 
-    /// Returns the objects that may have to be rendered again.
+    /// Stores the result of fetching a Secret. Returns the objects that may have to be rendered again.
     pub fn observe_secret(&mut self, secret: &str, observed: SecretState) -> Vec<Referrer> {
         self.secrets.observe(secret, observed)
     }
 
-    /// Adds or updates an object.
+    /// Adds or updates an object. Returns `None` if this `resourceVersion` is already known, or if nothing of a new
+    /// object can be read.
     pub fn set(&mut self, kind: ApiKind, stored: Stored, effects: &mut Effects) -> Option<ObjectChange> {
         let Stored { key, uid, resource_version, reading: Reading { object, unreadable } } = stored;
         let objects = &mut self.kinds[kind.index()];
@@ -152,14 +159,14 @@ impl Objects {
         for (secret, _) in entry.object.template.references() {
             self.release(&referrer, secret, effects);
         }
-        // Lists no longer wait for a Secret of this object.
+        // List calls may be blocked on a Secret of this object, and can now be answered.
         if entry.state == State::Waiting {
             effects.wakes.insert(kind);
         }
         Some(ObjectChange { name, transition: Some(entry.delete()), ends_unresolved: true, was_unreadable: false })
     }
 
-    /// Updates the references from an object to its Secrets.
+    /// Registers the Secrets that the object now refers to, and releases those that it no longer does.
     fn update_references(&mut self, kind: ApiKind, name: &str, effects: &mut Effects) {
         let Some((name, entry)) = self.kinds[kind.index()].entries.get_key_value(name) else {
             return;

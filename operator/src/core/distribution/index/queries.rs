@@ -1,4 +1,7 @@
-//! Answers the calls of sidecars, and counts objects for metrics.
+//! The read side of a namespace's index: answers to the list and get calls of sidecars, and figures for metrics and
+//! status.
+//!
+//! "Until the pods are listed" means until the operator's initial list of pods has arrived from the API server.
 
 use std::sync::Arc;
 
@@ -16,7 +19,10 @@ use crate::core::encoding::object::Object;
 use crate::core::reporting::object_problem::ObjectProblem;
 
 impl Index {
-    /// The reply to a list call of a sidecar.
+    /// Answers a sidecar's list call, and records what the sidecar was given.
+    ///
+    /// A starting sidecar also gets objects whose Secrets are missing. A running one gets such an object in the version
+    /// that it already has, so that it does not reload the object without its values.
     pub fn list(&mut self, kind: ApiKind, id: &SidecarId, phase: Phase, now: Uptime) -> Listing {
         if !self.objects.is_synced(kind) {
             return Listing::Waiting;
@@ -60,7 +66,8 @@ impl Index {
         Listing::Shown(shown)
     }
 
-    /// `None` until the pods are listed.
+    /// Whether a pod of `app` names this Configuration, which allows the app to read it. `None` until the pods are
+    /// listed.
     pub fn assignment(&self, app: &AppId, configuration: &str) -> Option<Assignment> {
         self.pods_synced.then(|| self.pods.assignment(app, configuration))
     }
@@ -70,14 +77,15 @@ impl Index {
         self.pods_synced.then(|| self.pods.count(app))
     }
 
-    /// Whether neither a request of the sidecar nor a pod tells which Configuration it has.
+    /// Whether the sidecar's pod must be fetched from the API server to learn its Configuration. That is so if the
+    /// Configuration is unknown, and the watch knows either no pod of the app or one that was not injected.
     pub fn lacks_pod(&self, id: &SidecarId) -> bool {
-        // The watch does not see the flags of a sidecar that was not injected.
+        // A sidecar that was not injected may name its Configuration by a flag, which the watch of metadata cannot see.
         let has_own_sidecar = || self.pods.iter().any(|pod| !pod.is_injected && pod.app_id() == id.app_id.as_str());
         self.configuration_of(id).is_none() && (self.pods_of(&id.app_id) == Some(0) || has_own_sidecar())
     }
 
-    /// An object whose scopes lack the app is not found.
+    /// Looks up one object for a sidecar of `app`. An object whose scopes exclude the app counts as not found.
     pub fn get(&self, kind: ApiKind, name: &str, app: &AppId) -> Found {
         if !self.objects.is_synced(kind) {
             return Found::Waiting;
@@ -99,7 +107,7 @@ impl Index {
         self.objects.is_synced(kind)
     }
 
-    /// Also if its Secrets are missing.
+    /// The last readable version of an object, regardless of its scopes and of whether its Secrets are resolved.
     pub fn stored(&self, kind: ApiKind, name: &str) -> Option<&Arc<Object>> {
         self.objects.entries(kind).get(name).map(|entry| &entry.object)
     }
@@ -117,12 +125,13 @@ impl Index {
         self.objects.entries(kind).get(name).is_some_and(|entry| entry.state == State::Waiting)
     }
 
-    /// `None` until the pods are listed.
+    /// The Dapr-enabled pods of the namespace; `None` until the pods are listed.
     pub fn pods(&self) -> Option<Vec<DaprPod>> {
         self.pods_synced.then(|| self.pods.iter().cloned().collect())
     }
 
-    /// To be called when a sidecar got its Configuration at its start.
+    /// Records that the sidecar uses the Configuration `name`. `given` is the version that it was sent at its start, if
+    /// any.
     pub fn configured(&mut self, id: &SidecarId, name: &str, given: Option<&Arc<ObjectVersion>>, now: Uptime) {
         let sidecar = self.sidecars.get_or_add(id, now);
         sidecar.request_configuration(name);
@@ -146,12 +155,12 @@ impl Index {
         self.objects.unreadable(kind)
     }
 
-    /// Counts all versions of the namespace, also those that only connections still need.
+    /// The counter of the memory of all versions in the namespace, including those that only connections still hold.
     pub fn memory(&self) -> &Memory {
         self.objects.memory()
     }
 
-    /// Memory of versions that the index itself no longer needs, in bytes.
+    /// Bytes of memory used by superseded versions, which only queues, connections and records of sidecars still hold.
     pub fn old_versions(&self) -> usize {
         self.objects.old_versions()
     }
@@ -160,8 +169,8 @@ impl Index {
         &self.sidecars
     }
 
-    /// Number of objects of which the sidecar lacks the current version, as far as is known. Always 0 for kinds
-    /// that are not remembered.
+    /// Number of objects on which the sidecar is known to be out of date. Only Configurations, HTTPEndpoints and
+    /// Resiliencies are tracked for each sidecar, so this is 0 for the other kinds.
     pub fn lag(&self, kind: ApiKind, id: &SidecarId) -> usize {
         let copy_of = |name: &str| self.sidecars.get(id).map(|sidecar| sidecar.copy_of(kind, name));
         let differences = self.differences(kind, id);

@@ -1,4 +1,5 @@
-//! Tells what a sidecar was sent and when, and what it does not get and why.
+//! Reports which objects a sidecar was sent and when, and which are withheld from it and why. The route
+//! `/sidecars.json` serves these *receipts* to `kubectl dapr`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -9,20 +10,22 @@ use crate::core::api_kind::{ApiKind, Served as _};
 use crate::core::distribution::entry::{Entry, State};
 use crate::core::distribution::sidecars::{Sidecar, SidecarCopy, SidecarId};
 
-/// What this process knows about one object and one sidecar.
+/// The delivery state of one object to one sidecar, as far as this process knows it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Receipt {
-    /// Sidecars do not tell whether they loaded it.
+    /// This generation of the object was sent to the sidecar. Sidecars do not report whether they could load it.
     Sent { generation: i64, at: Option<Uptime> },
-    /// The sidecar lacks the object as it is stored, or a value in it.
+    /// The sidecar lacks the currently stored version of the object, or the value of one of its Secrets.
     Withheld { reason: &'static str, since: Option<Uptime> },
-    /// Another process may have sent it.
+    /// It is unknown what the sidecar has, for example because another operator process may have sent the object.
     Unknown,
 }
 
 impl Index {
-    /// The receipts of the objects that are meant for the sidecar, by name. An object has two if the sidecar was sent
-    /// another version of it. `queued`: objects with an event that the sidecar has not read.
+    /// Returns receipts, each with the object's name, for the objects of `kind` that are meant for the sidecar. An
+    /// object has two receipts if one version was sent, and a newer version or a value is withheld.
+    ///
+    /// `queued` names the objects with an event that still waits in the sidecar's queue.
     pub fn receipts(&self, kind: ApiKind, id: &SidecarId, queued: &BTreeSet<String>) -> Vec<(Arc<str>, Receipt)> {
         let Some(sidecar) = self.sidecars.get(id) else {
             return Vec::new();
@@ -49,6 +52,7 @@ impl Index {
     }
 }
 
+/// A `Withheld` receipt if the object has a problem, or waits for a Secret.
 fn problem(entry: &Entry) -> Option<Receipt> {
     match entry.problem() {
         Some(problem) => Some(Receipt::Withheld { reason: problem.reason(), since: Some(entry.reported_at) }),
@@ -56,11 +60,13 @@ fn problem(entry: &Entry) -> Option<Receipt> {
     }
 }
 
+/// The receipt for a change that the sidecar missed because it had no update stream open.
 fn no_stream(entry: &Entry) -> Receipt {
     Receipt::Withheld { reason: "NoStream", since: Some(entry.changed_at) }
 }
 
-/// What the sidecar has, and why that is not the last version.
+/// The receipts for a kind of which the index records each sidecar's copy. The first says what the sidecar has. The
+/// second is set if that is not the latest version, and says why.
 fn remembered(kind: ApiKind, name: &str, entry: &Entry, sidecar: &Sidecar) -> [Option<Receipt>; 2] {
     match sidecar.copy_of(kind, name) {
         SidecarCopy::Version(version) => {
@@ -73,7 +79,8 @@ fn remembered(kind: ApiKind, name: &str, entry: &Entry, sidecar: &Sidecar) -> [O
     }
 }
 
-/// Like [`remembered`]. Every list and every open stream has the last version, so their times tell.
+/// Like [`remembered`], for the kinds that sidecars poll, whose copies are not recorded. Every list and every open
+/// stream delivers the latest version, so the receipts follow from when the sidecar listed and when it was connected.
 fn polled(kind: ApiKind, name: &Arc<str>, entry: &Entry, sidecar: &Sidecar) -> [Option<Receipt>; 2] {
     let timeline = sidecar.timeline(kind);
     if sidecar.has_unresolved(kind, name) {

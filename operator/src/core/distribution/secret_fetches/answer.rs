@@ -1,28 +1,30 @@
-//! The answers to requests for Secrets, and what follows from them.
+//! Classifies the API server's answer to a request for a Secret: found, missing, refused, or to be retried.
 
 use std::time::Duration;
 
 use crate::core::distribution::secret_index::SecretData;
 use crate::core::encoding::object::ObjectKey;
 
-/// The result of a request.
+/// The raw result of a request for a Secret.
 #[derive(Clone, PartialEq, Eq)]
 pub enum Answer {
     Object {
         namespace: String,
         name: String,
+        /// The Secret's `resourceVersion`.
         version: String,
         data: SecretData,
     },
+    /// The API server returned an error.
     Status {
         /// HTTP status.
         code: u16,
         text: String,
         retry_after: Duration,
     },
-    /// The request could not be built.
+    /// The request was not sent, because it could not be built or the Secret is reserved. Contains the reason.
     Unsendable(String),
-    /// No answer, or one that says nothing about the Secret.
+    /// There was no answer, or one that says nothing about the Secret. Contains the error's text.
     Unanswered(String),
 }
 
@@ -31,22 +33,23 @@ pub enum Answer {
 pub enum FetchOutcome {
     Found,
     Missing,
-    /// Not allowed, or no valid name.
+    /// The request was rejected, for example for lack of permission or an invalid name.
     Refused,
     /// No usable answer; the request is repeated.
     Failed,
 }
 
+/// What an [`Answer`] means for the Secret.
 pub enum Verdict {
     Found {
         data: SecretData,
         version: String,
     },
     Missing,
-    /// Not allowed, or no valid name. With the reason.
+    /// The request was rejected, for example for lack of permission or an invalid name. Contains the reason.
     Refused(String),
     Retry {
-        /// Shortest pause, as the server requests it.
+        /// The minimum delay before the retry, if the server asked for one, or else zero.
         after: Duration,
         reason: String,
     },
@@ -60,7 +63,7 @@ impl Verdict {
             }
             Answer::Object { version, data, .. } => Self::Found { data, version },
             Answer::Status { code: 404, .. } => Self::Missing,
-            // These may pass: the token is renewed, the API server recovers.
+            // These errors are transient: the token gets renewed, or the API server recovers.
             Answer::Status { code: 401 | 408 | 429, text, retry_after } => {
                 Self::Retry { after: retry_after, reason: text }
             }

@@ -1,11 +1,13 @@
-//! The requests for Secrets of one namespace.
+//! Queues one namespace's requests for Secrets and limits how many are in flight, so that the namespace cannot use up
+//! the request slots of the others.
 
 use std::collections::BTreeMap;
 
 use crate::core::encoding::object::ObjectKey;
 
-/// Concurrent requests for one namespace.
+/// Max requests in flight for one namespace.
 pub const AT_ONCE_OF_NAMESPACE: usize = 8;
+/// Max retries in flight for one namespace. The remaining slots are reserved for first attempts.
 const RETRIES_AT_ONCE_OF_NAMESPACE: usize = AT_ONCE_OF_NAMESPACE / 2;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -16,12 +18,13 @@ pub enum Attempt {
 
 #[derive(Debug, Default)]
 pub struct NamespaceRequests {
-    /// Number of referenced Secrets.
+    /// Number of Secrets in the namespace that objects refer to.
     pub secrets: usize,
-    /// Queued Secrets by their place. First requests have a queue of their own, so that retries cannot delay them.
+    /// Secrets that wait for their first attempt, keyed by a sequence number, the `place`. They have their own queue,
+    /// so that retries cannot delay them.
     first: BTreeMap<u64, ObjectKey>,
     retries: BTreeMap<u64, ObjectKey>,
-    /// Open requests, including retries.
+    /// Number of requests in flight, including retries.
     open: usize,
     open_retries: usize,
 }
@@ -46,8 +49,9 @@ impl NamespaceRequests {
         !self.first.is_empty() || !self.retries.is_empty()
     }
 
-    /// Removes the next Secret from the queues. Its request counts as open until [`NamespaceRequests::finish`]. `None`
-    /// if no queued request may start now.
+    /// Takes the next Secret from the queues, first attempts before retries. Its request counts as in flight until
+    /// [`NamespaceRequests::finish`]. Returns `None` if no queued request may start now. `may_retry` says whether the
+    /// global limit allows another retry.
     pub fn start_next(&mut self, may_retry: bool) -> Option<(ObjectKey, Attempt)> {
         if self.open == AT_ONCE_OF_NAMESPACE {
             return None;

@@ -1,4 +1,8 @@
-//! What one sidecar has, as far as the operator knows.
+//! The operator's record of one sidecar: its open update streams, and the version of each object that it was sent.
+//!
+//! Versions are recorded only for the *remembered* kinds, which sidecars never list again after their start:
+//! Configurations, HTTPEndpoints and Resiliencies. Sidecars acknowledge nothing, so each record also says how certain
+//! it is that the version has arrived.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -12,13 +16,15 @@ use crate::core::Uptime;
 use crate::core::api_kind::{ApiKind, Served as _};
 use crate::core::distribution::object_version::{Change, Event, ObjectVersion};
 
-/// Longest time until a broken connection is noticed: HTTP/2 pings every 30 s, 20 s to answer.
+/// An event counts as received if its connection is still up this long after it was sent. A broken connection is
+/// noticed sooner: HTTP/2 pings are sent every 30 s, and time out after 20 s.
 const RECEIVED_AFTER: Duration = Duration::from_mins(1);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct StreamId {
+    /// The number of the connection that carries the stream.
     pub connection: u64,
-    /// Unique among all streams of the process.
+    /// The stream's own number, which is unique among all streams of the process.
     pub number: u64,
 }
 
@@ -26,7 +32,7 @@ pub struct StreamId {
 pub struct SidecarId {
     /// App id in the sidecar's certificate.
     pub app_id: AppId,
-    /// Distinguishes the replicas of an app.
+    /// The sidecar's IP address, which distinguishes the replicas of an app.
     pub address: Option<IpAddr>,
 }
 
@@ -34,12 +40,12 @@ pub struct SidecarId {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Delivery {
     stream: StreamId,
-    /// `None` while the event is queued.
+    /// When the event was handed to the connection; `None` while it is queued.
     sent_at: Option<Uptime>,
 }
 
 impl Delivery {
-    /// The connection outlived the event.
+    /// Whether the event was sent more than [`RECEIVED_AFTER`] ago, so that it must have arrived.
     fn is_received(&self, now: Uptime) -> bool {
         self.sent_at.is_some_and(|sent_at| now.saturating_sub(sent_at) > RECEIVED_AFTER)
     }
@@ -48,13 +54,13 @@ impl Delivery {
 /// Whether the sidecar has received what it was sent.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Certainty {
-    /// Received in a list, or the connection outlived the event.
+    /// The sidecar got the version in a reply, or was connected when the version was published.
     Sure,
-    /// Queued or recently sent on these streams.
+    /// The event is queued or was sent on these streams, and is not known to be lost.
     InFlight(Vec<Delivery>),
-    /// All these streams broke.
+    /// Every stream that carried the event has ended or broken before the event had certainly arrived.
     Lost,
-    /// Another operator may have sent the sidecar anything.
+    /// The sidecar's copy is unknown, because another operator process may have sent it any version.
     Unknown,
 }
 
@@ -82,12 +88,13 @@ impl Known {
         self.is_deleted && deliveries.iter().any(|delivery| delivery.is_received(now))
     }
 
+    /// Drops the version to free its memory. The sidecar's copy becomes unknown, unless it is known to lack the object.
     fn forget_version(&mut self) {
         let is_lacking = self.is_deleted && self.certainty != Certainty::Lost;
         *self = if is_lacking { Self::certain(None) } else { Self::unknown() };
     }
 
-    /// Drops deliveries that fail.
+    /// Keeps only the deliveries for which `may_arrive` is true. If none remains, the event counts as lost.
     fn retain(&mut self, may_arrive: impl Fn(&Delivery) -> bool) {
         if let Certainty::InFlight(deliveries) = &mut self.certainty {
             deliveries.retain(may_arrive);
@@ -101,36 +108,38 @@ impl Known {
 /// A sidecar's copy of an object.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum SidecarCopy {
-    /// Served by another replica, or before this process started.
+    /// There is no record, for example because another replica or an earlier process served the sidecar.
     Unknown,
     Absent,
     /// The sidecar has this version, or will have it after the queued events.
     Version(Arc<ObjectVersion>),
-    /// The event with this version, or of its deletion, may be lost.
+    /// The last event, which updated the object to this version or deleted it, may have been lost.
     Uncertain(Arc<ObjectVersion>),
 }
 
 #[derive(Debug, Default)]
 pub struct Sidecar {
     streams: Vec<(ApiKind, StreamId)>,
+    /// The last version of each object that the sidecar was sent, by kind and name.
     known: BTreeMap<ApiKind, BTreeMap<Arc<str>, Known>>,
-    /// Kinds of which the sidecar received a whole list. For remembered kinds only lists at its start count.
+    /// The kinds of which the sidecar has received a complete list, so that it lacks any object without a record. For
+    /// remembered kinds, the lists that a running sidecar requests do not count.
     listed: BTreeSet<ApiKind>,
     /// Objects that the sidecar got at its start with unresolved references.
     unresolved: BTreeSet<(ApiKind, Arc<str>)>,
     configuration: Option<String>,
-    /// Whether a stream of Configurations was opened since `configuration` was requested.
+    /// Whether an update stream for Configurations was opened since `configuration` was requested.
     has_opened_stream: bool,
-    /// Whether a former sidecar at the same address may have requested `configuration`.
+    /// Whether `configuration` may be left over from an earlier sidecar with the same app id and address.
     is_inherited: bool,
-    /// Since when there is no stream; without meaning while there is one.
+    /// When the last stream closed, or the record was created. Meaningless while a stream is open.
     idle_since: Uptime,
-    /// In the order of [`ApiKind::ALL`].
+    /// When the sidecar listed and watched each kind, in the order of [`ApiKind::ALL`].
     timelines: Box<[Timeline; ApiKind::ALL.len()]>,
 }
 
 impl Sidecar {
-    /// A sidecar without streams.
+    /// Creates the record of a sidecar that has no streams yet.
     pub fn new(now: Uptime) -> Self {
         Self { idle_since: now, ..Self::default() }
     }
@@ -165,12 +174,12 @@ impl Sidecar {
         self.configuration.as_deref()
     }
 
-    /// Whether a former sidecar at the same address may have requested [`Sidecar::configuration`].
+    /// Whether [`Sidecar::configuration`] may be left over from an earlier sidecar with the same app id and address.
     pub fn is_inherited(&self) -> bool {
         self.is_inherited
     }
 
-    /// The sidecar starts and requests this Configuration.
+    /// Records that the sidecar is starting, and has requested the Configuration `name`.
     pub fn request_configuration(&mut self, name: &str) {
         self.configuration = Some(name.to_owned());
         (self.has_opened_stream, self.is_inherited) = (false, false);
@@ -194,8 +203,9 @@ impl Sidecar {
         of_kind.filter(|(_, known)| !known.is_deleted || known.certainty == Certainty::Lost).map(|(name, _)| name)
     }
 
-    /// Fills in an unknown state: the sidecar was connected all the time, so it has the version that was sent
-    /// before.
+    /// Records `has` as the sidecar's copy if that copy is unknown. The caller knows that the sidecar was connected
+    /// throughout, and so has the previously announced version. `None` means that it lacks the object, but does not
+    /// override [`Sidecar::mark_unknown`].
     pub fn assume(&mut self, kind: ApiKind, name: &Arc<str>, has: Option<&Arc<ObjectVersion>>) {
         if self.copy_of(kind, name) == SidecarCopy::Unknown && (has.is_some() || !self.is_marked_unknown(kind, name)) {
             self.of_kind(kind).insert(Arc::clone(name), Known::certain(has.cloned()));
@@ -213,15 +223,17 @@ impl Sidecar {
         self.listed.contains(&kind) || self.has_stream(kind) && !self.is_marked_unknown(kind, name)
     }
 
-    /// Another replica may have sent the object to the sidecar.
+    /// Records that another replica may have sent the object to the sidecar. Does nothing if its copy is known.
     pub fn mark_unknown(&mut self, kind: ApiKind, name: &Arc<str>) {
         if self.copy_of(kind, name) == SidecarCopy::Unknown {
             self.of_kind(kind).insert(Arc::clone(name), Known::unknown());
         }
     }
 
-    /// The sidecar received these at its start as the complete list of `kind`. It requests its Configuration before
-    /// and opens streams afterwards.
+    /// Records `versions` as the complete list of `kind` that the sidecar received at its start.
+    ///
+    /// A starting sidecar first requests its Configuration, then lists, and then opens streams. So if a stream of
+    /// Configurations was already opened since the last request, that request may have come from an earlier sidecar.
     pub fn receive_first_list(&mut self, kind: ApiKind, versions: &[Arc<ObjectVersion>]) {
         self.is_inherited |= self.has_opened_stream;
         self.of_kind(kind).clear();
@@ -231,12 +243,12 @@ impl Sidecar {
         }
     }
 
-    /// The sidecar has received a whole list of `kind`.
+    /// Records that the sidecar has received a complete list of `kind`.
     pub fn mark_listed(&mut self, kind: ApiKind) {
         self.listed.insert(kind);
     }
 
-    /// The sidecar received this version in a reply.
+    /// Records that the sidecar received this version in the reply to a call.
     pub fn receive(&mut self, kind: ApiKind, version: &Arc<ObjectVersion>) {
         self.of_kind(kind).insert(version.name().into(), Known::certain(Some(Arc::clone(version))));
     }
@@ -272,7 +284,7 @@ impl Sidecar {
         self.has_opened_stream |= kind == ApiKind::Configuration;
     }
 
-    /// Queued events of the stream are lost.
+    /// Removes a stream that has ended. The events that were still queued for it count as not delivered.
     pub fn close_stream(&mut self, kind: ApiKind, stream: StreamId, now: Uptime) {
         self.streams.retain(|(_, open)| *open != stream);
         if kind.is_remembered() {
@@ -283,7 +295,7 @@ impl Sidecar {
         self.idle_since = now;
     }
 
-    /// Whether the sidecar has had no stream since then.
+    /// Whether the sidecar became idle exactly at `since`, and has opened no stream after that.
     pub fn is_idle_since(&self, since: Uptime) -> bool {
         self.is_idle() && self.idle_since == since
     }
@@ -292,16 +304,20 @@ impl Sidecar {
         self.streams.is_empty()
     }
 
-    /// Events that were sent shortly before the connection broke may be lost.
+    /// Records that a connection broke. Its events that were queued, or sent within the last minute, count as not
+    /// delivered.
     pub fn connection_broke(&mut self, connection: u64, now: Uptime) {
         for known in self.known.values_mut().flat_map(BTreeMap::values_mut) {
             known.retain(|delivery| delivery.stream.connection != connection || delivery.is_received(now));
         }
     }
 
-    /// Forgets deleted objects once the sidecar has certainly received the deletion, or if it was never sent them. It
-    /// then counts as lacking them, like any object that is created while it is connected. Configurations that it was
-    /// sent stay: an unknown one may not be sent, and a sidecar receives only its own.
+    /// Drops the records of deleted objects, once the sidecar has certainly received the deletion, or if it was never
+    /// sent the object. `exists` says whether an object is still in the index.
+    ///
+    /// The sidecar then counts as lacking such an object, like any that is created while it is connected. The record of
+    /// a Configuration that was sent stays: without it the copy would be unknown, and a re-created Configuration might
+    /// not be sent. That costs little, because a sidecar receives only its own Configuration.
     pub fn forget_deleted(&mut self, now: Uptime, exists: &impl Fn(ApiKind, &str) -> bool) {
         let Self { streams, known, .. } = self;
         for (kind, of_kind) in known {

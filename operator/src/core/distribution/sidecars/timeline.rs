@@ -1,18 +1,19 @@
-//! When a sidecar listed a kind, and when it had a stream of it.
+//! Records when a sidecar listed the objects of one kind, and when it had an update stream for that kind. From these
+//! times the operator infers when the sidecar was sent a version, without a record for each object.
 
 use crate::core::Uptime;
 
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Timeline {
-    /// Since the start of the sidecar.
+    /// When this replica first gave the sidecar a list. It is reset when the sidecar starts again.
     first_list: Option<Uptime>,
     last_list: Option<Uptime>,
-    /// From and until when it last had a stream; until `Uptime::MAX` while it has one.
+    /// Start and end of the latest period with an open stream. The end is `Uptime::MAX` while the stream is open.
     stream: Option<(Uptime, Uptime)>,
 }
 
 impl Timeline {
-    /// The sidecar starts, and gets the objects.
+    /// Records the list that the sidecar gets at its start.
     pub fn started(&mut self, now: Uptime) {
         (self.first_list, self.last_list) = (Some(now), Some(now));
     }
@@ -34,7 +35,10 @@ impl Timeline {
         self.first_list
     }
 
-    /// When the sidecar was sent a version of this time: in its first list, in an event, or else in its last list.
+    /// When the sidecar was sent the version of an object that was published at `changed_at`; `None` if it was not.
+    ///
+    /// That is the time of the first list if the version existed by then, or `changed_at` if a stream was open at that
+    /// time, or else the time of the last list if that came after the change.
     pub fn sent_at(&self, changed_at: Uptime) -> Option<Uptime> {
         let has_it = |list: &Uptime| *list >= changed_at;
         let event = self.stream.filter(|(from, until)| (*from..*until).contains(&changed_at)).map(|_| changed_at);

@@ -1,10 +1,12 @@
-//! The short forms of a Subscription: `spec.route` for `spec.routes.default`, and `spec.scopes` for `scopes`.
+//! Expands the short forms of a v2alpha1 Subscription into the long forms that sidecars read: `spec.route` becomes
+//! `spec.routes.default`, and `spec.scopes` becomes the top-level `scopes`.
 
 use serde_json::value::RawValue;
 
 use crate::core::encoding::raw_json::{FieldError, RawMap, present, raw_map, raw_text, read_map, read_text};
 
-/// Members of a Subscription in which long forms replace the short ones; `None` for a member that stays as it is.
+/// New values for a Subscription's top-level `spec` and `scopes`, with the long forms filled in from the short ones. A
+/// field is `None` if the stored value needs no change.
 ///
 /// If both forms are set, the long one wins. The CRD refuses objects in which they differ.
 #[derive(Debug, Default)]
@@ -42,6 +44,7 @@ impl LongForms {
         Ok(Self { spec: Some(raw_map(&spec)), scopes })
     }
 
+    /// Writes the new values into the Subscription's top-level `members`.
     pub fn put_into<'a>(&'a self, members: &mut RawMap<'a>) {
         let changes = [("spec", &self.spec), ("scopes", &self.scopes)];
         for (key, value) in changes {

@@ -1,12 +1,13 @@
-//! The references to Secrets that the operator resolves: those to Kubernetes Secrets. Sidecars resolve references to
-//! other secret stores.
+//! Decides which of an object's references to Secrets the operator resolves. It resolves only references to Kubernetes
+//! Secrets. Sidecars resolve those to other secret stores themselves.
 
 use crate::core::api_kind::ApiKind;
 use crate::core::encoding::go_encoder::ResolveRule;
 use crate::core::encoding::raw_json::{FieldError, RawMap, present, read_map, read_text};
 use crate::core::encoding::template::{AbsentKey, SecretEncoding};
 
-/// `None` if the operator resolves no references of this object.
+/// Returns where and how references are resolved in the object with these top-level `members`. `None` if the operator
+/// resolves none, because of the object's kind or its secret store.
 pub fn resolve_rule(kind: ApiKind, members: &RawMap<'_>) -> Result<Option<ResolveRule>, FieldError> {
     let base64 = |within, absent_key| ResolveRule { within, encoding: SecretEncoding::Base64, absent_key };
     let (rule, store) = match kind {
@@ -29,6 +30,7 @@ pub fn resolve_rule(kind: ApiKind, members: &RawMap<'_>) -> Result<Option<Resolv
     Ok(is_kubernetes.then_some(rule))
 }
 
+/// The value of `auth.secretStore`; empty if it is not set.
 fn auth_store(members: &RawMap<'_>) -> Result<String, FieldError> {
     match present(members.get("auth").copied()) {
         None => Ok(String::new()),
@@ -39,7 +41,7 @@ fn auth_store(members: &RawMap<'_>) -> Result<String, FieldError> {
     }
 }
 
-/// The path of the first configured transport, and its secret store.
+/// The path of an MCPServer's first configured transport, and the name of that transport's secret store.
 fn mcp_transport(members: &RawMap<'_>) -> Result<Option<(&'static str, String)>, FieldError> {
     const TRANSPORTS: [&str; 3] = [".spec.endpoint.streamableHTTP", ".spec.endpoint.sse", ".spec.endpoint.stdio"];
     let Some(spec) = present(members.get("spec").copied()) else {
