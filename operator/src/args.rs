@@ -1,4 +1,4 @@
-//! Flags and environment variables.
+//! The operator's command-line flags and environment variables, and the validated [`Config`] that is built from them.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -96,10 +96,11 @@ impl Args {
     }
 }
 
+/// How often the watchdog, which evicts pods that lack their sidecar, makes a pass over the pods.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum WatchdogPeriod {
     Off,
-    /// Until one pass succeeded.
+    /// Passes are repeated only until one has succeeded and left no work.
     Once,
     Every(Duration),
 }
@@ -108,15 +109,16 @@ pub enum WatchdogPeriod {
 pub struct Config {
     pub args: Args,
     pub namespace: Namespace,
-    /// Empty: all namespaces.
+    /// The namespaces from `--watch-namespace`. Empty means all namespaces.
     pub watch_namespaces: BTreeSet<Namespace>,
     pub watchdog: WatchdogPeriod,
     pub labelling: Labelling,
     pub webhooks: bool,
     /// The token that proves the operator's identity to sentry.
     pub token: TokenSource,
-    /// Replaces `dapr-operator` in the request to sentry.
+    /// The app id to request from sentry instead of `dapr-operator`, from `SENTRY_LOCAL_IDENTITY`.
     pub local_identity: Option<AppId>,
+    /// Whether the process may run as the user root.
     pub root_allowed: bool,
 }
 
@@ -128,7 +130,7 @@ pub enum ConfigError {
     Empty { name: &'static str },
     #[error("{origin}: {found:?} is not the name of {what}")]
     Name {
-        /// The flag or variable.
+        /// The flag or environment variable that has the invalid value.
         origin: &'static str,
         found: String,
         /// What the value should name, as in "a namespace".
@@ -143,7 +145,8 @@ pub enum ConfigError {
 }
 
 impl Args {
-    /// `variable`: reads an environment variable.
+    /// Validates the flags, and combines them with the environment. `variable` looks up an environment variable by
+    /// name.
     pub fn into_config(self, variable: impl Fn(&str) -> Option<String>) -> Result<Config, ConfigError> {
         let name = "NAMESPACE";
         let namespace = match variable(name).as_deref() {
@@ -179,7 +182,8 @@ impl Args {
 }
 
 impl Config {
-    /// Returns the namespaces that are listed and watched separately, or `None` for the whole cluster.
+    /// Returns one entry for each watch that a kind needs: each namespace of `--watch-namespace`, or a single `None`
+    /// for the whole cluster.
     pub fn scopes(&self) -> Vec<Option<Namespace>> {
         let all = self.watch_namespaces.is_empty().then_some(None);
         all.into_iter().chain(self.watch_namespaces.iter().cloned().map(Some)).collect()

@@ -1,4 +1,5 @@
-//! Requests for Kubernetes objects of a kind that is only known at run time.
+//! Helpers for Kubernetes objects whose kind is only known at run time: API handles for them, and the object references
+//! that Kubernetes Events need.
 
 use identity::Namespace;
 use k8s_openapi::api::core::v1::ObjectReference;
@@ -15,7 +16,7 @@ pub fn resource_of(kind: ApiKind) -> ApiResource {
     ApiResource::from_gvk_with_plural(&gvk, kind.plural())
 }
 
-/// For Events. `uid` may be empty.
+/// A reference to a Dapr resource, as the subject of an Event. `uid` may be empty if it is unknown.
 pub fn reference_to(kind: ApiKind, key: &ObjectKey, uid: &str) -> ObjectReference {
     ObjectReference {
         api_version: Some(kind.api_version().to_owned()),
@@ -27,7 +28,7 @@ pub fn reference_to(kind: ApiKind, key: &ObjectKey, uid: &str) -> ObjectReferenc
     }
 }
 
-/// For Events that must outlast a pod.
+/// A reference to a pod's owner, as the subject of an Event that must outlast the pod.
 pub fn reference_to_owner(namespace: &str, owner: &OwnerReference) -> ObjectReference {
     ObjectReference {
         api_version: Some(owner.api_version.clone()),
@@ -39,7 +40,7 @@ pub fn reference_to_owner(namespace: &str, owner: &OwnerReference) -> ObjectRefe
     }
 }
 
-/// For Events.
+/// A reference to a pod, as the subject of an Event.
 pub fn reference_to_pod(namespace: &Namespace, name: &str, uid: &str) -> ObjectReference {
     ObjectReference {
         api_version: Some("v1".to_owned()),
@@ -51,7 +52,7 @@ pub fn reference_to_pod(namespace: &Namespace, name: &str, uid: &str) -> ObjectR
     }
 }
 
-/// `namespace`: `None` for all.
+/// An API handle for `resource` in `namespace`, or in all namespaces if that is `None`.
 pub fn dynamic_api<K>(client: Client, resource: &ApiResource, namespace: Option<&str>) -> Api<K>
 where
     K: Resource<DynamicType = ApiResource, Scope = DynamicResourceScope>,
@@ -62,7 +63,8 @@ where
     }
 }
 
-/// Implements [`kube::Resource`] for a type with a field `meta`.
+/// Implements [`kube::Resource`], with the kind given at run time, for a type that keeps its `ObjectMeta` in a field
+/// `meta`.
 macro_rules! dynamic_resource {
     ($object:ty) => {
         impl kube::Resource for $object {

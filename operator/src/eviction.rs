@@ -1,4 +1,8 @@
-//! The one gate through which the operator removes pods of users. `docs/restart.md` is for them.
+//! The [`Gate`], through which every eviction of a user's pod by the operator passes.
+//!
+//! The watchdog and the tasks for stranded sidecars and for old roots each ask it to evict pods. It first looks
+//! for *hazards*, which are reasons why the eviction could do harm, and spares the pod if one applies.
+//! `docs/restart.md` explains this for users.
 
 pub mod cluster;
 
@@ -24,7 +28,7 @@ pub struct Request<'a> {
     pub namespace: &'a str,
     pub name: &'a str,
     pub uid: &'a str,
-    /// Tells the other pods that have the same fault.
+    /// A predicate that recognizes the controller's other pods that have the same fault.
     pub is_due: IsDue<'a>,
 }
 
@@ -33,12 +37,14 @@ pub enum Outcome {
     Evicted,
     /// The pod was deleted or replaced meanwhile.
     Gone,
+    /// The eviction was not attempted, because of this hazard.
     Spared(Hazard),
-    /// With the message of a disruption budget, a policy or the API server.
+    /// The eviction was refused. Contains the message of the disruption budget, the admission policy or the API server.
     Refused(String),
 }
 
-/// Clones are the same gate. It lets one request in at a time, so that each sees the evictions of the others.
+/// Checks and carries out evictions. It handles one request at a time, so that each sees the evictions before it.
+/// Clones share the lock and the history.
 #[derive(Clone)]
 pub struct Gate {
     pub cluster: Cluster,
@@ -51,11 +57,11 @@ impl Gate {
         Self { cluster, history: Arc::default(), started: Instant::now() }
     }
 
-    /// Evicts the pod within its disruption budgets, unless a hazard stops that.
+    /// Evicts the pod within its disruption budgets, unless there is a hazard that applies to the request's purpose.
     pub async fn evict(&self, request: Request<'_>) -> Result<Outcome, ApiError> {
         let Request { purpose, namespace, name, uid, is_due } = request;
         let mut history = self.history().await;
-        // This needs no request, and thousands of pods may be waiting.
+        // This hazard is checked first because it needs no API call, and thousands of pods may be waiting.
         if Hazard::EarlierReplacement.stops(purpose) && history.holds_up(namespace, self.started.elapsed()) {
             return Ok(Outcome::Spared(Hazard::EarlierReplacement));
         }
@@ -69,7 +75,7 @@ impl Gate {
             return Ok(Outcome::Spared(hazard));
         }
         let outcome = self.remove(&pod, purpose).await;
-        // Without an answer, the pod may be evicted too.
+        // An error is recorded too, because the eviction may have succeeded although its answer was lost.
         if matches!(outcome, Ok(Outcome::Evicted) | Err(_)) {
             let (controller, at) = (owner.clone(), self.started.elapsed());
             history.record(
@@ -81,7 +87,8 @@ impl Gate {
         outcome
     }
 
-    /// Warns of the evictions for these purposes whose replacements should be ready by now. Returns whether there is one.
+    /// Creates a warning Event with `reason` for each eviction whose replacement pod should be ready by now and is not.
+    /// Only evictions for one of the `purposes` count. Returns whether there is any.
     pub async fn report_overdue(&self, purposes: &[Purpose], events: &Events, reason: &'static str) -> bool {
         let history = self.history().await;
         let overdue: Vec<_> =
@@ -98,12 +105,14 @@ impl Gate {
         !overdue.is_empty()
     }
 
-    /// Whether a replacement is starting, so that a pod that waits should be offered again soon.
+    /// Whether the replacement of an evicted pod is still starting and not yet overdue. A pod that was spared because
+    /// of it should be tried again soon.
     pub async fn is_under_way(&self) -> bool {
         self.history().await.is_under_way(self.started.elapsed())
     }
 
-    /// Brings it up to date first.
+    /// Locks the history of evictions. Before returning it, asks the API server about the replacements that are due for
+    /// a readiness check.
     async fn history(&self) -> MutexGuard<'_, History> {
         let mut history = self.history.lock().await;
         for eviction in history.take_due_looks(self.started.elapsed()) {
@@ -121,7 +130,8 @@ impl Gate {
         Ok(self.cluster.replicas(namespace, owner, Some(&controller), &|_| false).await?.are_ready())
     }
 
-    /// The lasting hazards come first, because the first is reported.
+    /// Collects the hazards of evicting `pod`, and the pods of its controller. Permanent hazards come before transient
+    /// ones, because only the first that applies is reported.
     async fn examine(
         &self,
         pod: &Pod,
@@ -152,7 +162,8 @@ impl Gate {
         Ok((hazards, replicas))
     }
 
-    /// Only the watchdog deletes the pod if evictions are not available, as upstream's does.
+    /// Calls the Eviction API. If that API is missing or forbidden, the watchdog deletes the pod instead, as upstream's
+    /// watchdog does. For all other purposes, a pod is never deleted.
     async fn remove(&self, pod: &Pod, purpose: Purpose) -> Result<Outcome, ApiError> {
         static WARNING: Once = Once::new();
         let (name, mut answer) = (pod.name_any(), self.cluster.evict(pod).await);
@@ -172,7 +183,8 @@ impl Gate {
             Err(ApiError::Call(kube::Error::Api(status))) if status.code == 409 || is_missing(&status, &name) => {
                 Ok(Outcome::Gone)
             }
-            // After a gateway's error or a timeout, the pod may be evicted. A pod with two budgets is refused with 500.
+            // Codes above 500, from a gateway or a timeout, stay errors, because the pod may have been evicted. 500
+            // itself is a refusal: the API server answers with it for a pod that has two disruption budgets.
             Err(ApiError::Call(kube::Error::Api(status))) if status.code <= 500 => Ok(Outcome::Refused(status.message)),
             answer => answer.map(|()| Outcome::Evicted),
         }

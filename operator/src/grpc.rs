@@ -1,11 +1,11 @@
-//! The gRPC API for sidecars.
+//! The gRPC API from which sidecars get their Dapr resources, as lists and as streams of updates.
 //!
-//! App id and namespace of a caller come from its certificate; a request for another namespace is refused. Objects
-//! are filtered by scope here, and Configurations by the pods that name them, because sidecars must not see the Secrets
-//! of other apps.
+//! A caller's app id and namespace come from its certificate, and a request for another namespace is refused. A sidecar
+//! gets only objects whose scopes include its app, and only a Configuration that a pod of its app names, because
+//! sidecars must not see the Secrets of other apps.
 //!
-//! All sixteen methods have requests of at most three strings and replies of JSON bytes. So one table of methods
-//! over shared bytes ([`frame`]) replaces a generated service, which would copy each message for each stream.
+//! All sixteen methods take at most three strings and return JSON as bytes. So a table of methods and a hand-written
+//! encoder over shared buffers ([`frame`]) replace a generated service, which would copy each message for each stream.
 
 mod policies;
 mod reply;
@@ -43,7 +43,8 @@ use crate::pod_reader::{PodReader, PodsUnreadable, Search};
 use crate::resource_store::{ResourceStore, Unavailable};
 use crate::status::Refusal;
 
-/// Quick refusals would use up the hundred attempts of a starting sidecar.
+/// Delay before a starting sidecar is told that its WorkflowAccessPolicies are unavailable. Immediate errors would
+/// quickly use up its hundred attempts.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 pub struct Api {
@@ -61,16 +62,17 @@ pub struct Connection {
     peer: Peer,
     identity: Result<SpiffeId, PeerError>,
     stop: CancellationToken,
-    /// Streams that were requested and are not open yet.
+    /// Tracks the update streams that were requested and are not registered yet. List calls wait for them.
     opening: TaskTracker,
-    /// Cancelled by the store if the sidecar does not read.
+    /// The store cancels this token to close the connection, if the sidecar has stopped reading and old versions of
+    /// objects use too much memory.
     unread: CancellationToken,
-    /// Set at the first request for WorkflowAccessPolicies.
+    /// Adapts WorkflowAccessPolicies to this sidecar's release. Set at the first request for that kind.
     policies: OnceLock<Arc<Policies>>,
 }
 
 impl Api {
-    /// `watched`: the only namespaces that are served; empty for all.
+    /// Creates the API. `watched` are the only namespaces that are served. If it is empty, all are.
     pub fn new(store: Arc<ResourceStore>, pods: PodReader, watched: BTreeSet<Namespace>) -> Self {
         Self { store, pods, watched: Arc::new(watched), connections: AtomicU64::new(0) }
     }
@@ -176,7 +178,7 @@ impl Connection {
         let phase = if parts.headers.contains_key("grpc-timeout") { Phase::Start } else { Phase::Running };
         let agent = parts.headers.get(header::USER_AGENT).and_then(|agent| agent.to_str().ok());
         let agent = cut(agent.unwrap_or_default()).to_owned();
-        // The call may wait for half a minute, and its headers may need 16 KiB.
+        // Frees the headers early: they may take 16 KiB, and the call may block for half a minute.
         drop(parts);
         match method {
             Method::List(kind, action) => {
@@ -193,7 +195,7 @@ impl Connection {
                     Found::Refused(_) | Found::Nothing | Found::Waiting => Err(Refusal::NoResiliency(key)),
                 }
             }
-            // No identity has an empty namespace.
+            // This method asks for the empty namespace, which no identity has, so `authorize` has already refused it.
             Method::ListSubscriptions => Err(Refusal::NoIdentity),
         }
     }
@@ -234,7 +236,7 @@ impl Connection {
         let key = ObjectKey { namespace: caller.namespace.clone(), name };
         self.check_assigned(&caller, &key).await?;
         let stored = self.store.stored(ApiKind::Configuration, &key).await?;
-        // Sidecars of 1.18 and later do not send the name of their pod.
+        // Only a sidecar that names its pod can be of 1.16, because those of 1.18 and later do not name it.
         if let Some(v1_16) = stored.as_ref().and_then(|object| object.form(SidecarVersion::V1_16))
             && !pod.is_empty()
         {
@@ -247,12 +249,14 @@ impl Connection {
         Ok(self.reply(&caller, [json].into_iter()))
     }
 
-    /// A Configuration has no scopes, but contains the values of Secrets.
+    /// Refuses the Configuration unless a pod of the caller's app names it. A Configuration has no scopes, so this
+    /// check is what protects the values of Secrets in it.
     async fn check_assigned(&self, caller: &Caller, key: &ObjectKey) -> Result<(), Refusal> {
         let app_id = &caller.sidecar.app_id;
         let is_named = match self.store.assignment(caller, &key.name).await? {
             Assignment::Named => Ok(true),
-            // The watch does not see the flags of a sidecar that was not injected.
+            // A sidecar that was not injected may name its Configuration by a flag, which the watch of metadata cannot
+            // see.
             Assignment::NotNamed => {
                 let pods = Box::pin(self.pods.of_app(&caller.app(), Search::NotInjected)).await;
                 pods.map(|pods| pods.iter().any(|pod| pod.dapr_pod.configuration() == Some(&key.name)))
@@ -275,9 +279,10 @@ impl Connection {
         Err(refusal)
     }
 
-    /// What the pods of an app name, from the API server. Only for an app that the watch does not know.
+    /// Lists the pods of the caller's app from the API server, and returns the Configurations that they name. This is
+    /// the fallback for when the watch of pods cannot say.
     async fn listed_pods(&self, caller: &Caller) -> Result<AppConfigurations, PodsUnreadable> {
-        // Boxed, because every call would need the memory of this rare one.
+        // Boxed, so that this rarely used future does not enlarge the future of every call.
         let mut pods = Box::pin(self.pods.of_app(&caller.app(), Search::Injected)).await?;
         if pods.is_empty() {
             pods = Box::pin(self.pods.of_app(&caller.app(), Search::NotInjected)).await?;
@@ -324,16 +329,19 @@ impl Connection {
         Reply::Objects(chunks, sending)
     }
 
-    /// `None` for other kinds than WorkflowAccessPolicy.
+    /// The connection's adapter for WorkflowAccessPolicies, which is created at first use. `None` if `kind` is another
+    /// kind.
     fn policies(&self, kind: ApiKind, caller: &Caller, agent: &str) -> Option<Arc<Policies>> {
         let new = || Arc::new(Policies::new(Arc::clone(&self.store), self.pods.clone(), caller.clone(), agent));
         (kind == ApiKind::WorkflowAccessPolicy).then(|| Arc::clone(self.policies.get_or_init(new)))
     }
 
     async fn list(&self, kind: ApiKind, caller: &Caller, phase: Phase, agent: &str) -> Result<Reply, Refusal> {
-        // The stream must be open before the list is made: the sidecar would miss a change in between.
+        // Streams that the sidecar has requested must be registered before the list is built, or it would miss a change
+        // in between.
         self.opening.wait().await;
-        // With an error, the sidecar would apply no events either.
+        // A running sidecar gets an undecodable list instead of an error, because after a failed poll it would stop
+        // applying events too.
         let ignored = |reason: String| self.reply(caller, [frame::undecodable(&reason)].into_iter());
         let versions = match self.store.list(kind, caller, phase).await {
             Err(reason @ Unavailable::Unresolved { .. }) => return Ok(ignored(reason.to_string())),
@@ -344,7 +352,8 @@ impl Connection {
         };
         Ok(match Box::pin(policies.list(&versions)).await {
             Ok(forms) => self.reply(caller, forms.into_iter()),
-            // daprd does not repeat an activity that it has denied, so it must not start without its grants.
+            // daprd does not retry an activity that it has denied, so it must not start without its grants. The error
+            // makes it ask again.
             Err(reason) if phase == Phase::Start => {
                 tokio::time::sleep(RETRY_PAUSE).await;
                 return Err(reason.into());

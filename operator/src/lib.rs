@@ -91,13 +91,14 @@ use crate::webhook::advice::Advisor;
 use crate::webhook::crd::Patcher;
 use crate::webhook::registration::Registration;
 
-/// Upstream's limit. Streams need at most 5 s of it, conversions 20 s.
+/// Time for all tasks to end after a signal to stop, the same as in upstream. The streams of sidecars need at most 5 s
+/// of it, and the conversion webhook 20 s.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(30);
-/// How often deleted objects and namespaces are removed from memory.
+/// How often the store frees the memory of deleted objects and empty namespaces.
 const SWEEP_EVERY: Duration = Duration::from_mins(1);
-/// How often the memory for old versions is compared with its limits.
+/// How often the store checks whether sidecars that do not read keep too many old versions of objects in memory.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
-/// Name of the Lease, shared with upstream's operator.
+/// Name of the Lease for leader election. Upstream's operator uses the same, so there is one leader during an upgrade.
 const LEASE: &str = "operator.dapr.io";
 /// File with the namespace of the pod.
 const POD_NAMESPACE: &str = "/var/run/secrets/kubernetes.io/serviceaccount/namespace";
@@ -114,7 +115,7 @@ struct Operator {
     tasks: TaskSet,
 }
 
-/// Returns after a signal to stop, once all tasks have ended.
+/// Runs the operator. Returns after a signal to stop, once all tasks have ended.
 pub async fn run(config: Config) -> anyhow::Result<()> {
     tracing::info!(version = runtime::VERSION, commit = runtime::commit(), "Starting Dapr Operator");
     runtime::refuse_root(config.root_allowed)?;
@@ -147,7 +148,7 @@ pub async fn run(config: Config) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Health targets with upstream's names.
+/// The parts of the operator that must all be ready before its health check passes. They have upstream's names.
 struct Targets {
     provider: runtime::health::Target,
     security: runtime::health::Target,
@@ -187,7 +188,8 @@ impl Operator {
         Ok(())
     }
 
-    /// The port may be taken, because upstream's operator does not use it. Those of other flags are open by now.
+    /// Serves `/sidecars.json` on loopback. Upstream's operator does not use this port, so it may be taken, and a
+    /// failure to bind it is only logged. This is called after all other ports are bound, so that they win a conflict.
     async fn serve_state(&mut self) {
         match admin::listen("127.0.0.1", self.config.args.state_port).await {
             Ok(listener) => {
@@ -359,7 +361,7 @@ impl Operator {
 
     fn start_old_roots(&mut self, leading: watch::Receiver<bool>) {
         let args = &self.config.args;
-        // The file is mounted from the ConfigMap.
+        // The file is mounted from the ConfigMap `dapr-trust-bundle`, so its name is the key of the anchors there.
         let anchors_key = args.trust_anchors_file.file_name().unwrap_or_default().to_string_lossy().into_owned();
         let task = OldRoots {
             gate: self.gate.clone(),

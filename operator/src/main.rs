@@ -1,4 +1,4 @@
-//! The `operator` binary.
+//! The `operator` binary. It runs the operator, or a step of a chart upgrade if the first argument is `upgrade`.
 
 use std::process::ExitCode;
 

@@ -1,4 +1,4 @@
-//! The operator's metrics. A test keeps their names and labels.
+//! The operator's Prometheus metrics. A test guards their names and labels against changes.
 
 mod informers;
 pub mod root_evictions;
@@ -25,7 +25,7 @@ use crate::stranded_sidecars::StrandedPods;
 use crate::uninjected_pods::UninjectedPods;
 use crate::webhook::metrics::WebhookMetrics;
 
-/// Label of upstream's counters of Services.
+/// The label of the counters of created, updated and deleted Services, as in upstream.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct AppLabel {
     app_id: String,
@@ -43,6 +43,7 @@ struct OutcomeLabel {
 
 #[derive(Debug, Clone)]
 pub struct Metrics {
+    /// Limits how many app ids get a series of their own.
     app_ids: Arc<Mutex<AppIds>>,
     service_created: Family<AppLabel, Counter>,
     service_updated: Family<AppLabel, Counter>,
@@ -65,7 +66,8 @@ pub struct Metrics {
     pub unknown: UnknownMessages,
 }
 
-/// Buckets in seconds, from a list in memory to a stalled sidecar.
+/// A histogram of durations in seconds. Its buckets range from a list served from memory (0.5 ms) to a stalled sidecar
+/// (30 s).
 fn seconds() -> Histogram {
     Histogram::new([0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 5.0, 30.0])
 }
@@ -98,7 +100,7 @@ impl Default for Metrics {
 }
 
 impl Metrics {
-    /// Counters get the suffix `_total` when they are exposed.
+    /// Creates the metrics, and registers them. Counters get the suffix `_total` when they are exposed.
     pub fn register(registry: &mut Registry) -> Self {
         let metrics = Self::default();
         let apps = [
@@ -192,12 +194,14 @@ impl Metrics {
         self.events_merged.get_or_create(&label(kind)).inc();
     }
 
-    /// `after`: time since the API server reported the change.
+    /// Records the latency of an event that was handed to a stream. `after` is the time since the API server reported
+    /// the change.
     pub fn event_sent(&self, kind: ApiKind, after: Duration) {
         self.event_delivery.get_or_create(&label(kind)).observe(after.as_secs_f64());
     }
 
-    /// Counts a call as under way until the result is dropped.
+    /// Counts a call that reads `kind` as in flight until the returned guard is dropped, which also records the call's
+    /// duration.
     pub fn hold(&self, kind: ApiKind) -> HeldCall {
         let gauge = self.held_calls.get_or_create_owned(&label(kind));
         gauge.inc();

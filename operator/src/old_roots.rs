@@ -1,5 +1,8 @@
-//! Offers the pods whose sidecar lacks the current root to the [`Gate`], before the old one ends.
-//! [`crate::core::eviction::old_roots`] decides which.
+//! The leader's task that evicts pods whose sidecar lacks the current root certificate, before the old root expires and
+//! the sidecar loses its connections.
+//!
+//! Each *round* reads sentry's trust bundle. If that has changed or a timer is due, a *pass* lists the pods and asks
+//! the [`Gate`] to evict the due ones, one at a time. [`crate::core::eviction::old_roots`] decides which are due.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -24,16 +27,17 @@ use crate::metrics::root_evictions::{EvictionMetrics, Stop};
 use crate::pod_reader::all_pods;
 
 const TRUST_BUNDLE: &str = "dapr-trust-bundle";
-/// Sentry's annotation on that ConfigMap.
+/// The annotation of the trust bundle's ConfigMap in which sentry publishes when the old CA of a rotation ends.
 const OLD_ROOT_END: &str = "dapr.io/old-root-end";
-/// How often the ConfigMap is read.
+/// How often the trust bundle's ConfigMap is read.
 const ROUND: Duration = Duration::from_secs(15);
 /// Longest time between two lists of all pods.
 const LIST_EVERY: Duration = Duration::from_hours(1);
-/// Pause after a pass that has left pods.
+/// Minimum delay between two passes while the roots are unchanged, and the delay after a failed round.
 const RETRY: Duration = Duration::from_mins(1);
-/// Comes on top for each of them, because thousands may be spared for weeks.
+/// Added to [`RETRY`] for each pod that a pass tried and failed to evict, because thousands may be spared for weeks.
 const RETRY_PER_POD: Duration = Duration::from_secs(2);
+/// Interval between checks of whether the replacement of an evicted pod is ready.
 const LOOK_EVERY: Duration = Duration::from_secs(5);
 
 /// Why no pod may be evicted now.
@@ -54,7 +58,7 @@ pub struct OldRoots {
     pub gate: Gate,
     /// The key of the trust anchors in the ConfigMap.
     pub anchors_key: String,
-    /// How long before its end a pod is evicted.
+    /// How long before its sidecar would lose its connections a pod becomes due for eviction.
     pub before: Duration,
     pub events: Events,
     pub metrics: EvictionMetrics,
@@ -74,11 +78,12 @@ impl OldRoots {
             }
         };
         stop.run_until_cancelled(Box::pin(rounds)).await;
-        // The next leader tells.
+        // Resets the gauge, because the next leader reports it from now on.
         self.metrics.show(None);
     }
 
-    /// `last`: the roots of the last pass, and when the next one is due if they stay.
+    /// Reads the current roots, and runs a pass if they have changed or the next pass is due. `last` holds the roots of
+    /// the previous pass, and the time of the next one.
     async fn round(&self, last: &mut Option<(Roots, Instant)>) -> Result<(), Obstacle> {
         let roots = self.roots().await?;
         if last.as_ref().is_none_or(|(known, next)| *known != roots || *next <= Instant::now()) {
@@ -89,7 +94,8 @@ impl OldRoots {
         Ok(())
     }
 
-    /// Returns the time until the next pass.
+    /// Evicts the pods that are due, the most urgent first, and waits for each replacement. Returns the time until the
+    /// next pass.
     async fn pass(&self, roots: &Roots) -> Result<Duration, Obstacle> {
         let mut pods = self.old_pods(roots).await?;
         let now = Timestamp::now();
@@ -111,7 +117,7 @@ impl OldRoots {
                     sleep(pause(pods.len() - at - 1, pod.end.unwrap_or(now), Timestamp::now())).await;
                     continue;
                 }
-                // These may differ between the pods of a controller.
+                // These outcomes may differ between the pods of a controller, so its other pods are still tried.
                 Outcome::Gone | Outcome::Spared(Hazard::OptedOut | Hazard::HeldBack) => {}
                 Outcome::Spared(_) | Outcome::Refused(_) => left_alone.extend([&pod.controller.uid]),
             }
@@ -129,14 +135,16 @@ impl OldRoots {
         Ok(Roots { anchors: anchors.ok_or(Obstacle::NoAnchors)?, old_end })
     }
 
-    /// The injector writes the same anchors into its webhook that it gives to sidecars.
+    /// Fails unless a ready injector has the current roots, so that new pods would get them. The CA bundle of its
+    /// webhook shows that, because the injector writes the same anchors there that it gives to sidecars.
     async fn check_injector(&self, roots: &Roots) -> Result<(), Obstacle> {
         let webhook = self.gate.cluster.injector().await?.ok_or(Obstacle::NoInjector)?;
         let has_roots = webhook.client_config.ca_bundle.is_some_and(|pem| covers(&pem.0, roots.anchors.as_bytes()));
         if has_roots { Ok(()) } else { Err(Obstacle::OldInjector) }
     }
 
-    /// Skips one of several namespaces if it cannot be listed, because the rights in a namespace are deleted with it.
+    /// Lists the injected pods that lack a current root. A watched namespace that cannot be listed is skipped, because
+    /// the operator's permissions in a namespace are deleted with it. Fails only if nothing can be listed.
     async fn old_pods(&self, roots: &Roots) -> Result<Vec<WorkloadPod>, ApiError> {
         let (cluster, mut pods, mut failures) = (&self.gate.cluster, Vec::new(), 0);
         let read = |json: &str| old(&serde_json::from_str(json).ok()?, roots);
@@ -197,6 +205,7 @@ impl OldRoots {
     }
 }
 
+/// Returns the pod if it has a controller, and its sidecar lacks one of the current roots.
 fn old(pod: &Pod, roots: &Roots) -> Option<WorkloadPod> {
     WorkloadPod::of(pod, roots).filter(|pod| pod.end.is_some())
 }

@@ -1,5 +1,5 @@
-//! Reads pods from the API server where the watch of their metadata is not enough: for the version of a sidecar, and
-//! for an app whose pods the watch has not delivered.
+//! Fetches full pods from the API server when the operator's watch, which has only their metadata, is not enough: to
+//! learn a sidecar's version, flags or readiness, and for an app whose pods the watch has not delivered yet.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,15 +22,17 @@ use crate::core::eviction::watchdog::INJECTED;
 use crate::dynamic_resource::dynamic_api;
 use crate::raw_object::RawObject;
 
-/// Pods that have ended run no sidecar. They may stay for weeks, and name another Configuration than those that run.
+/// Field selector that excludes finished pods. They run no sidecar, but may stay for weeks, and may name another
+/// Configuration than the running pods do.
 pub const NOT_ENDED: &str = "status.phase!=Succeeded,status.phase!=Failed";
-/// A sidecar waits 5 s for the reply, which may need two lists.
+/// Timeout of one lookup, including its wait for a slot. A sidecar waits 5 s for its reply, which may need two lookups.
 const TIMEOUT: Duration = Duration::from_secs(2);
-/// Requests of one namespace at the same time. The API server queues all requests of the operator together.
+/// Max requests in flight for one namespace. The API server queues all requests of the operator together, so one
+/// namespace could otherwise delay all others.
 const AT_ONCE_OF_NAMESPACE: usize = 8;
-/// Page size of lists: whole pods pass through memory.
+/// Pods in one page of a list. It is small, because each page holds full pods in memory.
 const PAGE: u32 = 100;
-/// Longest value of a label.
+/// Max length of a label's value in Kubernetes. No pod can be labelled with a longer app id.
 const LABEL_LIMIT: usize = 63;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -40,9 +42,10 @@ pub struct PodsUnreadable;
 /// Which pods of an app are read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Search {
-    /// The injector labels them with their app, so these cost little.
+    /// Pods with an injected sidecar. The injector labels them with their app id, so listing them is cheap.
     Injected,
-    /// Those with a `daprd` of their own. That takes all other pods of the namespace.
+    /// Pods without the injector's label, which may bring their own `daprd`. Finding them takes a list of all such pods
+    /// in the namespace.
     NotInjected,
 }
 
@@ -59,24 +62,26 @@ struct Shared {
     log: LogLimiter<Namespace>,
 }
 
-/// One list of an app's pods runs at a time. All that ask meanwhile share the next one.
+/// Coalesces the lists of one app's pods. Only one list runs at a time, and all callers that arrive meanwhile share the
+/// next one. So no caller gets a result that is older than its call.
 #[derive(Default)]
 struct AppLists {
-    /// Number of lists that were begun.
+    /// Number of lists that have been started.
     begun: Mutex<u64>,
-    /// The last result, with its number.
+    /// The last result, with the value of `begun` for its list. The lock is held while a list runs.
     last: tokio::sync::Mutex<Option<(u64, Arc<[AppPod]>)>>,
 }
 
 impl PodReader {
-    /// Without a client no pod can be read.
+    /// Creates a reader. If `client` is `None`, every lookup fails.
     pub fn new(client: Option<Client>) -> Self {
         let slots = KeyedSemaphores::new(AT_ONCE_OF_NAMESPACE);
         let shared = Shared { slots, lists: InUse::default(), log: LogLimiter::strict() };
         Self { client, shared: Arc::new(shared) }
     }
 
-    /// Whether the sidecar of a pod may be of 1.16 (docs/compatibility/operator.md#configurations-for-116).
+    /// Whether the pod's sidecar may be daprd 1.16, which needs its own form of a Configuration
+    /// (docs/compatibility/operator.md#configurations-for-116). True also if the version cannot be determined.
     pub async fn may_be_1_16(&self, pod: &ObjectKey, user_agent: &str) -> bool {
         let tag = timeout(TIMEOUT, self.get(pod)).await.ok().flatten().and_then(|found| found.tag);
         sidecar_version::is_1_16(tag.as_deref(), user_agent).unwrap_or_else(|| {
@@ -103,7 +108,7 @@ impl PodReader {
         AppPod::read(found?.json())
     }
 
-    /// The pods of an app that have not ended, as they are now.
+    /// Lists the app's pods that have not finished. The result comes from a list that started after this call.
     pub async fn of_app(&self, app: &AppIdentity, search: Search) -> Result<Arc<[AppPod]>, PodsUnreadable> {
         let client = self.client.as_ref().ok_or(PodsUnreadable)?;
         if search == Search::Injected && app.app_id.as_str().len() > LABEL_LIMIT {
@@ -141,7 +146,8 @@ impl PodReader {
     }
 }
 
-/// Whole pods that have not ended. `namespace`: `None` for all.
+/// Describes a paginated list of the full pods that have not finished, in `namespace`, or in all namespaces if that is
+/// `None`.
 pub fn all_pods(namespace: Option<&Namespace>) -> Collection {
     let pods = Collection::new(&ApiResource::erase::<Pod>(&())).with_fields(NOT_ENDED).page_of(PAGE);
     pods.in_namespace(namespace.map(Namespace::as_str))

@@ -1,7 +1,7 @@
-//! A Kubernetes object as raw JSON with its name.
+//! A Kubernetes object as unparsed JSON, together with the few metadata fields that identify it.
 //!
-//! Decoding never fails because of the content, so one bad object cannot break a list or watch. Values keep the
-//! bytes of the API server.
+//! Decoding never fails because of the object's content, so one bad object cannot break a list or watch. The JSON keeps
+//! the exact bytes that the API server sent.
 
 use identity::Namespace;
 use kube::api::ObjectMeta;
@@ -40,7 +40,8 @@ impl RawObject {
         self.json.get()
     }
 
-    /// `None` if the object has no name or no valid namespace.
+    /// Parses the object as a Dapr resource of `kind`, for the index. Returns `None` if it has no name or no valid
+    /// namespace.
     pub fn stored(&self, kind: ApiKind) -> Option<Stored> {
         let key = self.key()?;
         let reading = Reading::from(object::read(kind, self.json()));
@@ -49,7 +50,7 @@ impl RawObject {
         Some(Stored { key, uid, resource_version, reading })
     }
 
-    /// `None` if the object has no name or no valid namespace.
+    /// The object's namespace and name. Returns `None` if it has no name or no valid namespace.
     pub fn key(&self) -> Option<ObjectKey> {
         Some(ObjectKey {
             namespace: Namespace::parse(self.meta.namespace.as_deref()?).ok()?,

@@ -1,5 +1,7 @@
-//! The work of the leader: conditions of resources, Services and the watchdog. Losing the Lease stops only this and the
-//! reports about pods without their sidecar; the API keeps running.
+//! Work that only the elected leader among the operator's replicas does: writing the status of resources, managing
+//! Services, and running the watchdog.
+//!
+//! Losing the Lease stops only the tasks that run under [`while_leading`]. The gRPC API for sidecars keeps running.
 
 pub mod conditions;
 pub mod services;
@@ -9,8 +11,8 @@ mod workload;
 use runtime::{BoxError, CancellationToken};
 use tokio::sync::watch;
 
-/// Runs `work` while `leading` is true and cancels its token when leadership is lost. Returns after `stop`, once
-/// `work` has ended. It is an error if `work` ends by itself.
+/// Starts `work` each time `leading` becomes true, and cancels its token when leadership is lost. Returns after `stop`,
+/// once `work` has ended. It is an error if `work` ends by itself.
 pub async fn while_leading<F: Future<Output = ()>>(
     mut leading: watch::Receiver<bool>,
     stop: CancellationToken,
@@ -38,7 +40,7 @@ pub async fn while_leading<F: Future<Output = ()>>(
     }
 }
 
-/// Waits until `leading` is `value`; for ever if there is no leader election.
+/// Waits until `leading` equals `value`. Never returns if the value can no longer change, as without leader election.
 async fn turned(leading: &mut watch::Receiver<bool>, value: bool) {
     if leading.wait_for(|leads| *leads == value).await.is_err() {
         std::future::pending::<()>().await;

@@ -1,6 +1,8 @@
-//! Logs and counts the problems with objects that this replica meets.
+//! Logs and counts the problems that this replica has with Dapr resources, such as unreadable fields and missing
+//! Secrets.
 //!
-//! The leader reports them on the objects, except for withheld grants, which only the replica of the sidecar knows.
+//! Creating Kubernetes Events for them is left to the leader, with one exception. If a grant of a WorkflowAccessPolicy
+//! is withheld from a sidecar, only the replica that serves the sidecar knows it, so this task creates that Event.
 
 use runtime::events::{self, Events, Severity};
 use runtime::log_limiter::LogLimiter;

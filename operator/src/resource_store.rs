@@ -1,8 +1,9 @@
-//! All served resources, and the streams that receive their changes.
+//! The in-memory store of all Dapr resources that are served, and of the sidecars' update streams.
 //!
 //! [`ResourceStore`] has one [`Index`] for each namespace behind its own lock, which is never held across an await.
-//! Watches write to the index, which decides which streams get an event. Lists read it. A call that cannot be
-//! answered yet waits for a change of its namespace and kind.
+//! Watches write to the index, which decides which streams get an event. The calls of sidecars read it. A call that
+//! cannot be answered yet blocks until its namespace and kind change. That happens while a Secret is being fetched, and
+//! before the operator's *first list* of the kind has arrived from the API server.
 
 pub mod event_stream;
 mod manifests;
@@ -42,22 +43,24 @@ use crate::metrics::Metrics;
 pub use manifests::Manifests;
 pub use stream_queue::Queues;
 
-/// How long a call waits for an answer. Sidecars give up an attempt after 5 s.
+/// Max time that a call blocks until the index can answer it. A starting sidecar gives up its attempt earlier, after 5
+/// s.
 const HOLD_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a request for a Configuration waits for the watch to deliver a pod that names it.
 const POD_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long the operator waits for Subscriptions alone. The API server may need the operator's own webhook to list
-/// them, and finds it once the operator is ready.
+/// How long readiness waits for the first list of Subscriptions, once everything else is listed. The wait must be
+/// limited: the API server may need the operator's own conversion webhook for that list, and reaches it only when the
+/// operator is ready.
 const SUBSCRIPTIONS_TIMEOUT: Duration = Duration::from_secs(15);
-/// Queued reports about objects. Further ones are dropped and counted.
+/// Capacity of the channel for reports about problems of objects. Reports that do not fit are dropped and counted.
 const REPORTS_WAITING: usize = 1024;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Unavailable {
     #[error("{kind} resources are not loaded yet")]
     NotLoaded { kind: &'static str },
-    /// References of the object were never resolved by this process, so what a running sidecar has of it is
-    /// unknown.
+    /// This process has never resolved the object's references to Secrets, so it does not know which version a running
+    /// sidecar has.
     #[error("{kind} {object} refers to a Secret that cannot be read")]
     Unresolved { kind: &'static str, object: ObjectKey },
 }
@@ -73,10 +76,11 @@ struct State {
 #[derive(Debug)]
 struct Shard {
     state: Mutex<State>,
-    /// Notified when waiting calls for a kind may have an answer, in the order of [`ApiKind::ALL`].
+    /// One notifier for each kind, in the order of [`ApiKind::ALL`]. It wakes the blocked calls when the index may be
+    /// able to answer them.
     answers: [Notify; ApiKind::ALL.len()],
     memory: Memory,
-    /// Messages, each with the token that closes its connection.
+    /// The messages that connections have not sent yet, each with the token that closes its connection.
     unsent: Mutex<Unsent<CancellationToken>>,
 }
 
@@ -84,7 +88,8 @@ struct Shard {
 struct Shards {
     by_namespace: BTreeMap<Namespace, Arc<Shard>>,
     synced: Synced,
-    /// Namespaces that are listed separately.
+    /// The namespaces that have their own lists and watches, because of `--watch-namespace`. Their shards are never
+    /// dropped.
     listed_alone: BTreeSet<Namespace>,
 }
 
@@ -118,7 +123,7 @@ pub struct ResourceStore {
 }
 
 impl ResourceStore {
-    /// Also returns the reports about problems with objects.
+    /// Creates an empty store. Also returns the channel on which it reports problems of objects.
     pub fn new(metrics: Metrics) -> (Arc<Self>, mpsc::Receiver<ProblemReport>) {
         let (reports, reported) = mpsc::channel(REPORTS_WAITING);
         let store = Self {
@@ -163,13 +168,14 @@ impl ResourceStore {
                 woken.push(Arc::clone(queue));
             }
         }
-        // Within the lock, so that the order of the index is kept.
+        // Done under the lock, so that Secrets are wanted and released in the order in which the index decided it.
         self.secret_work.add(namespace, effects.wanted, effects.released);
         drop(state);
         for queue in woken {
             queue.wake();
         }
-        // First lists, changed pods and answers about Secrets are among the reasons to wake calls.
+        // The status of resources may have changed too, so the namespace's check is scheduled. Wakes cover first lists,
+        // changed pods and fetched Secrets.
         if !effects.wakes.is_empty() || !effects.reports.is_empty() {
             self.manifests.changed(namespace);
         }
@@ -210,17 +216,17 @@ impl ResourceStore {
         self.synced.send_modify(|synced| synced.kinds[kind.index()] = true);
     }
 
-    /// Like [`ResourceStore::reset`], for a namespace that is listed separately.
+    /// Like [`ResourceStore::reset`], for one namespace of `--watch-namespace`, which has its own list.
     ///
-    /// The operator is ready after the first namespace. Calls from other namespaces wait for their own lists, so a
-    /// namespace that cannot be listed does not affect the others.
+    /// For readiness, the kind counts as listed as soon as any one namespace is. Calls from other namespaces wait for
+    /// their own lists, so a namespace that cannot be listed does not affect the others.
     pub fn reset_in(&self, namespace: &Namespace, kind: ApiKind, objects: Vec<Stored>) {
         self.keep_shard(namespace);
         self.change(namespace, |index, now| index.reset(kind, objects, now));
         self.synced.send_modify(|synced| synced.kinds[kind.index()] = true);
     }
 
-    /// Adds or updates a pod; `None` if Dapr is not enabled on it.
+    /// Adds or updates a pod. `None` removes it, because it is gone or Dapr is not enabled on it.
     pub fn apply_pod(&self, pod: &ObjectKey, dapr_pod: Option<DaprPod>) {
         if dapr_pod.is_none() && !self.shards.read().by_namespace.contains_key(&pod.namespace) {
             return;
@@ -246,7 +252,7 @@ impl ResourceStore {
         self.synced.send_modify(|synced| synced.pods = true);
     }
 
-    /// Like [`ResourceStore::reset_pods`], for a namespace that is listed separately.
+    /// Like [`ResourceStore::reset_pods`], for one namespace of `--watch-namespace`, which has its own list.
     pub fn reset_pods_in(&self, namespace: &Namespace, pods: Vec<(ObjectKey, DaprPod)>) {
         let pods = pods.into_iter().map(|(pod, dapr_pod)| (pod.name, dapr_pod)).collect();
         self.keep_shard(namespace);
@@ -254,14 +260,17 @@ impl ResourceStore {
         self.synced.send_modify(|synced| synced.pods = true);
     }
 
-    /// To be called before a list is stored: [`ResourceStore::sweep`] could drop it at once, and a list is rarely
+    /// Exempts the namespace's shard from [`ResourceStore::sweep`]. Must be called before the namespace's own list is
+    /// stored. Otherwise a sweep could drop an empty shard at once, and a new one would wait for a list that is rarely
     /// repeated.
     fn keep_shard(&self, namespace: &Namespace) {
         self.shards.write().listed_alone.insert(namespace.clone());
     }
 
-    /// Returns all namespaces to reset: those in the list and those already known. [`ResourceStore::sweep`] drops none
-    /// of them before its reset. A namespace that is added later starts with the state that `set` changes.
+    /// Prepares to store a cluster-wide list, and returns the shards to reset: those of the `listed` namespaces, and
+    /// all existing ones. Holding them keeps [`ResourceStore::sweep`] from dropping one before its reset.
+    ///
+    /// `set` marks the list as received in the initial state of shards that are created later.
     fn begin_reset<'a>(
         &self,
         listed: impl Iterator<Item = &'a Namespace>,
@@ -275,7 +284,8 @@ impl ResourceStore {
         shards.by_namespace.iter().map(|(namespace, shard)| (namespace.clone(), Arc::clone(shard))).collect()
     }
 
-    /// `observed`: states of Secrets in the namespace, by name.
+    /// Passes the results of fetching Secrets to the namespace's index. `observed` has the name and the state of each
+    /// Secret.
     pub fn observe_secrets(&self, namespace: &Namespace, observed: Vec<(String, SecretState)>) {
         self.change(namespace, |index, now| index.observe_secrets(observed, now));
     }
@@ -290,19 +300,21 @@ impl ResourceStore {
         shard.is_some_and(|shard| shard.state.lock().index.refers_to_secret(&secret.name))
     }
 
-    /// Returns whether everything is listed. Subscriptions may not be.
+    /// Waits for the first lists of pods and of all kinds, but only a limited time for Subscriptions. Returns whether
+    /// the Subscriptions were listed too.
     pub async fn wait_for_cache_sync(&self) -> bool {
         let has_others = |synced: &Synced| {
             synced.pods && ApiKind::ALL.iter().all(|kind| *kind == ApiKind::Subscription || synced.kinds[kind.index()])
         };
-        // The sender is part of `self`.
+        // The waits cannot fail, because `self` owns the sender.
         let mut synced = self.synced.subscribe();
         let _others = synced.wait_for(has_others).await.is_ok();
         let listed = synced.wait_for(|synced| synced.kinds[ApiKind::Subscription.index()]);
         tokio::time::timeout(SUBSCRIPTIONS_TIMEOUT, listed).await.is_ok()
     }
 
-    /// Waits for the first list and for Secrets.
+    /// Returns the objects of `kind` that the caller gets. Blocks until the kind's first list has arrived, and the
+    /// objects' Secrets are fetched.
     pub async fn list(
         &self,
         kind: ApiKind,
@@ -317,7 +329,8 @@ impl ResourceStore {
         self.hold(kind, &caller.namespace, ask).await?
     }
 
-    /// Waits for the first list and for Secrets.
+    /// Looks up one object for the caller. Blocks until the kind's first list has arrived, and the object's Secrets are
+    /// fetched.
     pub async fn get(&self, kind: ApiKind, caller: &Caller, name: &str) -> Result<Found, Unavailable> {
         let app = &caller.sidecar.app_id;
         let ask = |index: &mut Index, _now| Some(index.get(kind, name, app)).filter(|found| *found != Found::Waiting);
@@ -344,24 +357,28 @@ impl ResourceStore {
         self.shard(&caller.namespace).state.lock().index.pods_of(&caller.sidecar.app_id)
     }
 
-    /// Whether neither a request of the caller nor a pod tells which Configuration it has.
+    /// Whether the caller's pod must be fetched from the API server to learn its Configuration, because neither a
+    /// request of the caller nor the watch of pods has revealed it.
     pub fn lacks_pod(&self, caller: &Caller) -> bool {
         self.shard(&caller.namespace).state.lock().index.lacks_pod(&caller.sidecar)
     }
 
-    /// Also if its Secrets are missing. Waits for the first list.
+    /// The last readable version of an object, whether or not its Secrets are resolved. Blocks until the kind's first
+    /// list has arrived.
     pub async fn stored(&self, kind: ApiKind, key: &ObjectKey) -> Result<Option<Arc<Object>>, Unavailable> {
         let ask = |index: &mut Index, _now| index.is_synced(kind).then(|| index.stored(kind, &key.name).cloned());
         self.hold(kind, &key.namespace, ask).await
     }
 
-    /// To be called when a sidecar got its Configuration at its start.
+    /// Records that the caller uses the Configuration `name`. `given` is the version that it was sent at its start, if
+    /// any.
     pub fn configured(&self, caller: &Caller, name: &str, given: Option<&Arc<ObjectVersion>>) {
         let shard = self.shard(&caller.namespace);
         shard.state.lock().index.configured(&caller.sidecar, name, given, self.now());
     }
 
-    /// Calls `ask` after each change until it returns an answer or the time limit is over.
+    /// Calls `ask` now, and again whenever the index wakes the calls for `kind`, until it returns an answer. Fails
+    /// after [`HOLD_TIMEOUT`].
     async fn hold<T>(
         &self,
         kind: ApiKind,
@@ -385,7 +402,8 @@ impl ResourceStore {
         answered.map_err(|_elapsed| Unavailable::NotLoaded { kind: kind.name() })
     }
 
-    /// Cancels connections whose sidecars do not read, in namespaces with too much memory for old versions.
+    /// Closes the connections of sidecars that have stopped reading, in each namespace where superseded versions of
+    /// objects use more memory than `limits` allow.
     pub fn close_unread(&self, limits: Limits) {
         let needs_much = |shard: &&Arc<Shard>| shard.memory.used() > limits.tolerated;
         let shards: Vec<_> = self.shards.read().by_namespace.values().filter(needs_much).cloned().collect();
@@ -409,13 +427,14 @@ impl ResourceStore {
         }
     }
 
-    /// To be called if a connection ended without an orderly close.
+    /// Records that a connection ended without an orderly close, so that its recent events may be lost.
     pub fn connection_broke(&self, caller: &Caller, connection: u64) {
         self.change(&caller.namespace, |index, now| index.connection_broke(&caller.sidecar, connection, now));
     }
 
-    /// Forgets deleted objects, and drops empty namespaces, except those listed separately: a new index would wait for a
-    /// list.
+    /// Frees the memory of deleted objects and long-idle sidecars, and drops the shards of empty namespaces. The
+    /// namespaces of `--watch-namespace` keep their shards, because a new index would wait for a list that does not
+    /// come.
     pub fn sweep(&self) {
         let now = self.now();
         let shards: Vec<_> = self.shards.read().by_namespace.values().cloned().collect();
@@ -439,7 +458,7 @@ impl ResourceStore {
         read(&self.shard(namespace).state.lock().index)
     }
 
-    /// `None` until the pods are listed.
+    /// The namespace's apps, as known from its pods and Services. `None` until the first list of pods has arrived.
     pub fn apps(&self, namespace: &Namespace) -> Option<Apps> {
         Some(Apps {
             pods: self.read(namespace, Index::pods)?,
@@ -447,7 +466,8 @@ impl ResourceStore {
         })
     }
 
-    /// Begins the review of a namespace. `None` until everything to which a resource can refer is listed.
+    /// Begins a review, the check of a namespace's resources for their status, and returns its input. Returns `None`
+    /// until everything to which a resource can refer is listed.
     pub fn snapshot(&self, namespace: &Namespace) -> Option<Snapshot> {
         let manifests = self.manifests.begin_review(namespace);
         let apps = self.apps(namespace)?;
@@ -465,7 +485,7 @@ impl ResourceStore {
         })
     }
 
-    /// Calls `visit` for each namespace.
+    /// Calls `visit` for each namespace while holding that namespace's lock, and collects the results.
     pub fn visit<T>(&self, mut visit: impl FnMut(&Namespace, &Index, Queues<'_>) -> T) -> Vec<T> {
         let shards: Vec<_> = {
             let shards = self.shards.read();
@@ -483,7 +503,7 @@ impl ResourceStore {
 mod tests {
     use super::*;
 
-    /// Otherwise the next call of a sidecar would get an empty list.
+    /// If the sweep dropped such a namespace, the next call of a sidecar would get an empty list.
     #[test]
     fn a_sweep_during_the_first_list_drops_no_namespace_whose_objects_are_still_to_be_stored() {
         let (store, _reports) = ResourceStore::new(Metrics::default());

@@ -1,10 +1,11 @@
 //! Fetches the Secrets that served objects refer to, and watches them.
 //!
-//! Only namespaces with such references are watched, and only the metadata of Secrets. The data is fetched when it
-//! is needed and after each change. So permissions may be granted for single namespaces. Where neither listing nor
-//! watching is allowed, the Secrets are fetched again every minute.
+//! Only namespaces with such references are watched, so permissions may be granted for single namespaces. The watches
+//! deliver only metadata. A Secret's data is fetched when it is first needed, and after each change. Where neither
+//! listing nor watching is allowed, the Secrets are fetched again every minute.
 //!
-//! [`crate::core::distribution::secret_fetches`] decides; this task runs the requests and watches.
+//! [`crate::core::distribution::secret_fetches`] decides what to fetch and when. This task runs the requests and
+//! watches.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -32,10 +33,11 @@ use crate::metrics::Metrics;
 use crate::resource_store::ResourceStore;
 use crate::watches::object_key;
 
-/// How often Secrets are fetched that can be neither listed nor watched.
+/// Polling interval for the Secrets of a namespace in which the operator may not list or watch them.
 const POLL_EVERY: Duration = Duration::from_mins(1);
 
-/// Changes that the watches reported and the task has not processed. Contains only Secrets in use, each once.
+/// The changes that the watches have reported and the task has not processed yet. It holds only Secrets that objects
+/// refer to, and only the latest change of each.
 #[derive(Default)]
 struct SecretChanges {
     waiting: Mutex<WaitingChanges>,
@@ -44,9 +46,9 @@ struct SecretChanges {
 
 #[derive(Default)]
 struct WaitingChanges {
-    /// The `resourceVersion` of each Secret in a new list.
+    /// For each namespace that was listed anew, the `resourceVersion` of each Secret by name.
     listed: BTreeMap<Namespace, BTreeMap<String, String>>,
-    /// The new `resourceVersion`; `None` after a deletion.
+    /// The new `resourceVersion` of each changed Secret, or `None` if it was deleted.
     changed: BTreeMap<ObjectKey, Option<String>>,
 }
 
@@ -70,9 +72,9 @@ pub struct Secrets {
     metrics: Metrics,
     log: LogLimiter<Namespace>,
     fetching: SecretFetches,
-    /// Each returns its number and the answer.
+    /// The requests in flight. Each task returns its request's number and the answer.
     requests: JoinSet<(u64, Answer)>,
-    /// The open requests by number.
+    /// The handles for aborting the requests in flight, by number.
     open: HashMap<u64, AbortHandle>,
     informers: JoinSet<()>,
     watched: BTreeMap<Namespace, Watched>,
@@ -80,7 +82,7 @@ pub struct Secrets {
 }
 
 impl Secrets {
-    /// `namespace`: that of the control plane.
+    /// Creates the task. `namespace` is the control plane's own, whose trust bundle no resource may refer to.
     pub fn new(client: Client, namespace: Namespace, store: Arc<ResourceStore>, metrics: Metrics) -> Self {
         Self {
             client,
@@ -103,7 +105,8 @@ impl Secrets {
         poll.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             let wake_at = self.fetching.wake_at();
-            // Not biased, because the answers for one namespace may come without a pause.
+            // The select is not `biased`, because a steady flow of answers for one namespace would starve the other
+            // branches.
             tokio::select! {
                 () = stop.cancelled() => return Ok(()),
                 Some(ended) = self.requests.join_next() => {
@@ -129,7 +132,7 @@ impl Secrets {
     }
 
     fn step(&mut self, event: Event) {
-        // Thousands may be late in the same step.
+        // The results are passed to the index in batches, because thousands of Secrets may time out in the same step.
         let mut observed: BTreeMap<Namespace, Vec<(String, SecretState)>> = BTreeMap::new();
         for action in self.fetching.step(Instant::now().into_std(), event, rand::random()) {
             match action {
@@ -180,7 +183,8 @@ impl Secrets {
         }
     }
 
-    /// Fetches Secrets that cannot be watched. Elsewhere watches report every change.
+    /// Fetches the referenced Secrets again in each namespace where watching is forbidden. In the others, the watch
+    /// reports every change.
     fn poll(&mut self) {
         let is_forbidden = |health: &Health| health.state == State::Failing && health.is_forbidden;
         let unwatched = self.watched.iter().filter(|(_, watched)| is_forbidden(&watched.health.borrow()));
@@ -252,7 +256,8 @@ async fn fetch(client: Client, secret: ObjectKey, limit: Duration) -> Answer {
     }
 }
 
-/// Leaves the decoder's errors out, because they quote the data.
+/// Decodes the API server's answer as a Secret. The decoder's error is discarded, because it may quote the Secret's
+/// data.
 fn read(text: &str) -> Answer {
     let Ok(secret) = serde_json::from_str::<Secret>(text) else {
         return Answer::Unanswered("the answer is no Secret".to_owned());

@@ -1,4 +1,5 @@
-//! The page `/sidecars`: connected sidecars and what they wait for.
+//! The diagnostic page `/sidecars` on the health port. It has one line for each sidecar that this replica knows, with
+//! its version, its open streams, and the numbers of changes that it has not received yet.
 
 use std::collections::HashMap;
 use std::fmt::Write as _;
@@ -21,15 +22,16 @@ use crate::core::encoding::object::AppIdentity;
 use crate::pod_reader::all_pods;
 use crate::resource_store::ResourceStore;
 
-/// Sidecars on the page. Further ones are left out.
+/// Max sidecars on the page. Further ones are left out.
 const LINES: usize = 20_000;
-/// Shortest time between two lists of all pods. Anybody who reaches the health port can request the page.
+/// Minimum time between two lists of all pods. The limit is needed because anybody who reaches the health port can
+/// request the page.
 const LISTED_EVERY: Duration = Duration::from_mins(1);
 
-/// The versions of all sidecars, as the tags of their images tell them.
+/// A cache of the image tags of all sidecars, which the page shows as their versions.
 pub struct ImageTags {
     client: Client,
-    /// The namespaces with the pods; `None` for the whole cluster.
+    /// The namespaces whose pods are listed. A single `None` means the whole cluster.
     scopes: Vec<Option<Namespace>>,
     known: Mutex<Known>,
 }
@@ -48,7 +50,8 @@ impl ImageTags {
     async fn read(&self) -> Arc<HashMap<Caller, String>> {
         let mut known = self.known.lock().await;
         if known.listed_at.is_none_or(|at| at.elapsed() >= LISTED_EVERY) {
-            // Set before the list, which ends early if the visitor leaves.
+            // The time is set first, so that the rate limit holds even if the client disconnects and thereby cancels
+            // the list.
             known.listed_at = Some(Instant::now());
             let mut tags = HashMap::new();
             for scope in &self.scopes {

@@ -1,6 +1,8 @@
-//! The route `/sidecars.json`: what each sidecar was sent and when, and what it does not get and why.
+//! The route `/sidecars.json`, from which `kubectl dapr` learns which resources each sidecar was sent and when, and
+//! which are withheld from it and why. One such statement about a resource is a *receipt*.
 //!
-//! It has no authentication, so it listens on loopback only. It tells names, and no value of any object.
+//! The route has no authentication, so it listens on loopback only. It reveals the names of objects, but none of their
+//! content.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -18,9 +20,10 @@ use crate::core::distribution::index::receipts::Receipt;
 use crate::core::distribution::sidecars::{Sidecar, SidecarId};
 use crate::resource_store::{Queues, ResourceStore};
 
-/// Sidecars and receipts in an answer. Further sidecars are left out.
+/// Limit on the number of sidecars plus receipts in one answer. Once it is reached, further sidecars are left out.
 const ITEMS: usize = 50_000;
 
+/// The query parameters, which filter the sidecars by namespace and app id.
 #[derive(Deserialize)]
 struct Selection {
     namespace: Option<String>,
@@ -41,8 +44,9 @@ struct Row {
     address: Option<IpAddr>,
     configuration: Option<String>,
     streams: Vec<&'static str>,
+    /// Number of events that are queued for the sidecar.
     waiting: usize,
-    /// Only if an app is selected.
+    /// The sidecar's receipts. They are included only if the query selects an app.
     #[serde(flatten)]
     receipts: Option<Receipts>,
 }
@@ -114,7 +118,8 @@ fn answer(store: &ResourceStore, selection: &Selection) -> Answer {
 }
 
 impl Receipts {
-    /// `started`: when the process started.
+    /// Collects the sidecar's receipts for all kinds. `started` is the start time of the process, with which uptimes
+    /// are converted into timestamps.
     fn of(index: &Index, id: &SidecarId, sidecar: &Sidecar, queues: Queues<'_>, started: Timestamp) -> Self {
         let time = |uptime: Option<Uptime>| uptime.map(|uptime| format!("{:.0}", started + uptime));
         let mut receipts = Self::default();

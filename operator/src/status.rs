@@ -1,5 +1,5 @@
-//! Errors of the API. Codes and texts are upstream's where sidecars or tests rely on them
-//! (docs/compatibility/operator.md#refusals).
+//! The errors that the gRPC API returns to sidecars, and their status codes. Codes and texts are upstream's where
+//! sidecars or tests rely on them (docs/compatibility/operator.md#refusals).
 
 use identity::AppId;
 use tonic::{Code, Status};
@@ -14,30 +14,32 @@ pub enum Refusal {
     NoIdentity,
     #[error("identity does not match requested namespace exp={requested} got={identity}")]
     OtherNamespace { requested: String, identity: String },
-    /// Upstream wraps the text for this one method.
+    /// A failed authorization of the method `ConfigurationUpdate`. Upstream adds this prefix to the text for that
+    /// method only.
     #[error("failed to authorize configuration update request: rpc error: code = PermissionDenied desc = {0}")]
     Configuration(Box<Refusal>),
     /// The namespace is outside `--watch-namespace`.
     #[error("{action}: unable to get: {namespace} because of unknown namespace for the cache")]
     Unwatched {
-        /// Beginning of the text, as in "error getting components".
+        /// The prefix of the message, such as "error getting components".
         action: &'static str,
         namespace: String,
     },
     #[error("error getting configuration {0}: Configuration.dapr.io \"{name}\" not found", name = .0.name)]
     NoConfiguration(ObjectKey),
-    /// Also if its scopes lack the caller.
+    /// The Resiliency does not exist, or its scopes exclude the caller.
     #[error("resiliency {0} not found")]
     NoResiliency(ObjectKey),
     /// No pod of the app names the Configuration, which may or may not exist.
     #[error("configuration {key} is not assigned to app {app_id}")]
     NotAssigned { key: ObjectKey, app_id: AppId },
-    /// The watch knows no pod that names it, and the API server gave no list. The same call may succeed later.
+    /// The watch knows no pod of the app that names the Configuration, and listing the pods from the API server failed.
+    /// The same call may succeed later.
     #[error("configuration {key} is not assigned to app {app_id}: the pods of this app cannot be read")]
     NoPod { key: ObjectKey, app_id: AppId },
     #[error("error processing configuration secrets: {0}")]
     ConfigurationSecrets(String),
-    /// The same call may succeed later.
+    /// The store cannot answer yet. The same call may succeed later.
     #[error(transparent)]
     Unavailable(#[from] Unavailable),
     #[error(transparent)]
@@ -59,7 +61,8 @@ impl Refusal {
                 Code::PermissionDenied
             }
             Self::NoResiliency(_) => Code::NotFound,
-            // Upstream's code. Sidecars fail at once, which is right: retrying does not help.
+            // Upstream uses this code too. A starting sidecar exits on it at once, which is right, because retrying
+            // would not help.
             Self::Unwatched { .. } | Self::NoConfiguration(_) | Self::ConfigurationSecrets(_) => Code::Unknown,
             // Sidecars retry these.
             Self::Unavailable(_) | Self::NoPod { .. } | Self::PodsUnreadable(_) | Self::ShuttingDown => {

@@ -1,5 +1,8 @@
-//! Reports [stranded](crate::core::eviction::stranded) sidecars: each by an Event, and by a series of a metric while it lasts.
-//! Evicts their pods if that is asked for.
+//! The leader's task that finds [stranded](crate::core::eviction::stranded) sidecars, whose pod is ready although they
+//! have lost placement and do not reconnect.
+//!
+//! It polls placement for sidecars without a stream, and checks their pods. Each stranded one gets a Kubernetes Event,
+//! and a series of a metric while it stays stranded. With `--restart-stranded-sidecars`, its pod is also evicted.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -30,20 +33,24 @@ use crate::dynamic_resource::reference_to_pod;
 use crate::eviction::{Gate, Outcome, Request};
 use crate::pod_reader::{PodReader, Search};
 
-/// Reason of the Events.
+/// The `reason` of the Kubernetes Events about stranded sidecars.
 const EVENT_REASON: &str = "DaprSidecarStranded";
+/// Interval between two polls of placement.
 const ROUND: Duration = Duration::from_secs(5);
-/// Limit of one call. DNS may still name a replica that is gone.
+/// Timeout of the DNS lookup, and of the call to each replica of placement. DNS may still name a replica that is gone.
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
-/// No pod is evicted by an older answer of placement, as after a wait for the API server.
+/// Max age of placement's answer for an eviction to be based on it. The answer may grow older while the task waits for
+/// the API server.
 const OUTDATED_AFTER: Duration = Duration::from_secs(30);
+/// Max size of placement's answer, in bytes.
 const LARGEST_ANSWER: usize = 16 << 20;
 
-/// The namespaces and names of the pods, for the metric. Clones share them.
+/// The namespace and name of each pod with a stranded sidecar, for the metric. Clones share the list.
 #[derive(Debug, Clone, Default)]
 pub struct StrandedPods(Arc<Mutex<Vec<(String, String)>>>);
 
-/// Unlike an empty family of gauges, this has its description on the page. So `check` knows that no pod is stranded.
+/// Unlike an empty `Family` of gauges, this collector exposes the metric's description even without any series. From
+/// that, `kubectl dapr check` can tell that the operator looks for stranded sidecars and has found none.
 impl Collector for StrandedPods {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
         let help = "Ready pods whose sidecar has lost placement and does not reconnect";
@@ -58,13 +65,14 @@ impl Collector for StrandedPods {
 
 #[derive(Clone)]
 pub struct Placement {
-    /// A name that resolves to all its replicas, with their port for sidecars.
+    /// `host:port`, where the host resolves to all replicas of placement, and the port is the one for sidecars.
     pub address: String,
     pub tls: Arc<ClientConfig>,
 }
 
 impl Placement {
-    /// The answer of the leader. Upstream's placement and earlier releases give none.
+    /// Asks all replicas of placement for the absent sidecars, and returns the leader's answer. Returns `None` if no
+    /// replica answers. Upstream's placement and earlier releases of this one never do.
     pub async fn ask(self, request: ListAbsences) -> Option<AbsenceList> {
         let replicas = timeout(CALL_TIMEOUT, lookup_host(&self.address)).await.ok()?.ok()?;
         let answers =
@@ -83,13 +91,14 @@ impl Placement {
 #[derive(Clone)]
 pub struct StrandedSidecars {
     pub gate: Gate,
+    /// Whether the pods of stranded sidecars are evicted, and not only reported.
     pub restarts: bool,
     pub events: Events,
     pub metric: StrandedPods,
 }
 
 impl StrandedSidecars {
-    /// `ask`: like [`Placement::ask`].
+    /// Polls placement until `stop`. `ask` makes one request for the absent sidecars, as [`Placement::ask`] does.
     pub async fn run<F: Future<Output = Option<AbsenceList>>>(
         self,
         ask: impl Fn(ListAbsences) -> F,
@@ -100,7 +109,7 @@ impl StrandedSidecars {
         rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let work = async {
             loop {
-                // A sidecar that is stranded announces nothing.
+                // Polling is needed, because a stranded sidecar causes no event that could be watched.
                 rounds.tick().await;
                 self.gate.report_overdue(&[Purpose::Stranded, Purpose::ActorsMoved], &self.events, EVENT_REASON).await;
                 let known = absences.stranded().map(|(sidecar, _)| written(sidecar)).collect();
@@ -126,11 +135,12 @@ impl StrandedSidecars {
             }
         };
         stop.run_until_cancelled(Box::pin(work)).await;
-        // The next leader exposes them.
+        // Clears the metric, because the next leader exposes these series from now on.
         self.metric.0.lock().clear();
     }
 
-    /// Returns the namespaces in which a sidecar is connected.
+    /// Applies placement's answer to `absences`. Returns the namespaces in which at least one sidecar is connected to
+    /// placement.
     fn hear(&self, absences: &mut Absences, list: AbsenceList, now: Duration) -> BTreeSet<String> {
         let absent = list.absences.into_iter().filter_map(|wire::Absence { sidecar, seconds, actors_moved }| {
             Some((self.read(sidecar?)?, Heard { time: Duration::from_secs(seconds.into()), actors_moved }))
@@ -140,7 +150,8 @@ impl StrandedSidecars {
         list.connected_namespaces.into_iter().collect()
     }
 
-    /// `None` if no watched pod can have this sidecar.
+    /// Converts a sidecar from placement's answer. Returns `None` if its namespace or app id is invalid, or the
+    /// namespace is not watched.
     fn read(&self, wire::Sidecar { namespace, app_id, name }: wire::Sidecar) -> Option<Sidecar> {
         let app = AppIdentity { namespace: Namespace::parse(&namespace).ok()?, app_id: AppId::parse(&app_id).ok()? };
         let mut scopes = self.gate.cluster.scopes.iter();
@@ -162,7 +173,8 @@ impl StrandedSidecars {
         }
     }
 
-    /// Returns whether the pod should rest before it is offered again.
+    /// Tries to evict the pod, and reports the outcome as an Event. Returns whether the next attempt should be delayed.
+    /// It is not if the pod is gone, or only waits for the replacement of another pod.
     async fn restart(&self, app: &AppIdentity, pod: &AppPod, purpose: Purpose) -> bool {
         let (namespace, name, uid) = (app.namespace.as_str(), &pod.name, &pod.life.uid);
         let outcome = self.gate.evict(Request { purpose, namespace, name, uid, is_due: &|_| false }).await;
@@ -182,12 +194,14 @@ impl StrandedSidecars {
         !matches!(outcome, Ok(Outcome::Spared(Hazard::EarlierReplacement)))
     }
 
+    /// Creates a warning Event on the pod.
     fn tell(&self, app: &AppIdentity, pod: &AppPod, note: String) {
         let about = reference_to_pod(&app.namespace, &pod.name, &pod.life.uid);
         self.events.report(Report { about, severity: Severity::Warning, reason: EVENT_REASON, note });
     }
 }
 
+/// Converts a sidecar into its Protobuf message.
 fn written(Sidecar { app, name }: &Sidecar) -> wire::Sidecar {
     wire::Sidecar { namespace: app.namespace.to_string(), app_id: app.app_id.to_string(), name: name.clone() }
 }

@@ -1,7 +1,8 @@
-//! The system Configuration: trust domain, address of sentry, and whether mutual TLS is on. Read once at the start.
+//! Reads the system Configuration, by default `daprsystem`, once at the start. It gives the trust domain, the address
+//! of sentry, and whether mutual TLS is on.
 //!
-//! During an installation it may not exist yet, so the operator waits for it. After a time limit the process exits
-//! with upstream's error.
+//! During an installation it may not exist yet, so the operator waits for it. After a timeout, the process exits with
+//! upstream's error message.
 
 use std::time::Duration;
 
@@ -16,11 +17,12 @@ use crate::core::service::Mtls;
 use crate::dynamic_resource::{dynamic_api, resource_of};
 use crate::raw_object::RawObject;
 
-/// Helm creates the Deployment first and custom resources last.
+/// How long the operator waits for the Configuration to exist. Helm creates the operator's Deployment first, and custom
+/// resources last.
 const WAIT_TIMEOUT: Duration = Duration::from_mins(2);
-/// Pauses between attempts to read the Configuration.
+/// Backoff between attempts to read the Configuration.
 const BACKOFF: Backoff = Backoff { first: Duration::from_secs(1), longest: Duration::from_secs(5) };
-/// Limit of one API call.
+/// Timeout of one call to the API server.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -62,7 +64,8 @@ struct MtlsSpec {
     sentry_address: String,
 }
 
-/// Waits for the Configuration to exist.
+/// Reads the Configuration `name` in `namespace`. Retries for up to two minutes while it is missing or the API server
+/// fails.
 pub async fn load(client: Client, namespace: &str, name: &str) -> Result<SystemConfiguration, SystemError> {
     let api: Api<RawObject> = dynamic_api(client, &resource_of(ApiKind::Configuration), Some(namespace));
     let deadline = Instant::now() + WAIT_TIMEOUT;

@@ -1,8 +1,9 @@
-//! Reports pods that ask for a sidecar and have none: each by an Event, and by a series of a metric while it exists.
+//! Reports pods that ask for a sidecar and have none. Each gets a Kubernetes Event, and a series of a metric while it
+//! exists.
 //!
 //! The injector labels each pod to which it adds a sidecar. So the watch finds pods without a sidecar by the missing
-//! label, even if no injector ran when they were created. The leader reads each of these pods once, because a pod may
-//! bring its own container `daprd`.
+//! label, even if no injector ran when they were created. The watch has only metadata, so the leader fetches each of
+//! these pods once, to see whether it brings its own container `daprd`.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -27,20 +28,22 @@ use crate::dynamic_resource::reference_to_pod;
 
 /// Reason of Events about pods without their sidecar.
 pub const EVENT_REASON: &str = "DaprSidecarMissing";
-/// Pause between two rounds.
+/// Delay between two rounds. Each round fetches the new pods, and creates their Events.
 const ROUND: Duration = Duration::from_secs(30);
-/// Events in a round for pods of one namespace. Its other objects need Events as well.
+/// Max Events for the pods of one namespace in a round. A namespace's Events are rate-limited, and its other objects
+/// need some too.
 const EVENTS: u32 = 2;
-/// Pods of one namespace with a series of their own. The others share one.
+/// Max pods of one namespace that get their own series of the metric. The others are counted together as the pod
+/// `_other`.
 const SERIES: u32 = 100;
-/// Limit of one API call.
+/// Timeout of one call to the API server.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
-/// Annotation of the injector: why it gave the pod no sidecar.
+/// The annotation in which the injector says why it gave a pod no sidecar.
 const SKIPPED: &str = "sidecar-injector.dapr.io/skipped";
-/// Characters of that reason.
+/// Max characters that are kept of the annotation [`SKIPPED`].
 const LONGEST_REASON: usize = 500;
 
-/// The pods that asked for a sidecar and got none from the injector. Clones share them.
+/// The pods that asked for a sidecar and got none from the injector. Clones share the collection.
 #[derive(Debug, Clone, Default)]
 pub struct UninjectedPods(Arc<Mutex<BTreeMap<ObjectKey, UninjectedPod>>>);
 
@@ -54,6 +57,7 @@ pub struct UninjectedPod {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum State {
+    /// The full pod has not been fetched yet.
     Unread,
     /// The pod brings its own sidecar.
     HasSidecar,
@@ -62,7 +66,8 @@ enum State {
 }
 
 impl UninjectedPod {
-    /// `None` if a pod with this metadata asks for no sidecar, or got one.
+    /// Builds the record from a pod's metadata. Returns `None` if the pod asks for no sidecar, or has a label that
+    /// shows it has one.
     pub fn of(uid: String, annotations: &BTreeMap<String, String>, labels: &BTreeMap<String, String>) -> Option<Self> {
         let reason = annotations.get(SKIPPED).map(|reason| reason.chars().take(LONGEST_REASON).collect());
         watchdog::is_uninjected(annotations, labels).then_some(Self { uid, reason, state: State::Unread })
@@ -87,7 +92,8 @@ impl UninjectedPods {
         }
     }
 
-    /// Replaces the pods of a namespace by the result of its list; `None`: those of all namespaces.
+    /// Replaces the pods of `namespace` by the result of a list. If `namespace` is `None`, replaces the pods of all
+    /// namespaces.
     pub fn reset(&self, namespace: Option<&Namespace>, listed: BTreeMap<ObjectKey, UninjectedPod>) {
         let is_elsewhere = |key: &ObjectKey| namespace.is_some_and(|namespace| key.namespace != *namespace);
         self.0.lock().retain(|key, _| is_elsewhere(key) || listed.contains_key(key));
@@ -108,7 +114,7 @@ impl UninjectedPods {
             }
         };
         stop.run_until_cancelled(rounds).await;
-        // The next leader exposes their series.
+        // Unread pods have no series. This hides them here, because the next leader exposes them from now on.
         self.0.lock().values_mut().for_each(|pod| pod.state = State::Unread);
     }
 
@@ -134,7 +140,8 @@ impl UninjectedPods {
         }
     }
 
-    /// Pods beyond the limits are reported in a later round.
+    /// Creates Events for the pods that have none yet. Pods beyond the limit of a round, or whose Event has not been
+    /// sent, are tried again in a later round.
     fn send(&self, events: &Events) {
         let mut pods = self.0.lock();
         let mut sent = BTreeMap::<&str, u32>::new();

@@ -1,5 +1,6 @@
-//! The commands `operator upgrade prepare` and `operator upgrade finish`, which the chart runs before and after it
-//! changes a release. `docs/upgrade.md` is for users.
+//! The commands `operator upgrade prepare` and `operator upgrade finish`, which the chart runs as Helm hooks before and
+//! after an upgrade or a rollback. The crate `upgrade-hooks` has the steps, and `docs/upgrade.md` explains them for
+//! users.
 
 #[cfg(test)]
 mod tests;
@@ -14,10 +15,11 @@ use runtime::args::KubeArgs;
 use tokio::signal::unix::{SignalKind, signal};
 use upgrade_hooks::{Change, Plan, Release, Step, leftovers};
 
-/// The chart sets this variable to the UID of the second hook's Job. An older image would refuse a flag.
+/// The environment variable in which the chart passes the UID of the Job that runs `finish`. It is not a flag, because
+/// an older image would refuse an unknown flag.
 const JOB: &str = "DAPRCP_UPGRADE_JOB_UID";
 
-/// For the help of the service.
+/// A note at the end of `operator --help` that points to these commands.
 pub const HELP: &str =
     "`operator upgrade` runs the steps before and after an upgrade of the chart. It has its own --help.";
 
@@ -43,7 +45,8 @@ pub struct Command {
 }
 
 impl Command {
-    /// The command, if the first argument of the process names it. Exits after `--help` and an invalid flag.
+    /// Parses the command line if its first argument is `upgrade`, or else returns `None`. Exits the process after
+    /// `--help` or an invalid flag.
     pub fn of_process() -> Option<Self> {
         let mut line = std::env::args_os().skip(1).peekable();
         line.next_if(|first| first == "upgrade")?;

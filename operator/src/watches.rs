@@ -1,6 +1,7 @@
-//! Watches the served kinds, pods and the Services of apps, and passes changes to the store.
+//! Watches Dapr resources, pods and the Services of apps, and passes their changes to the resource store.
 //!
-//! [`informer`] handles failures. A kind counts as missing only after discovery confirmed it.
+//! [`informer`] retries failed lists and watches. A kind's CRD counts as not installed only after API discovery has
+//! confirmed that.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -35,7 +36,7 @@ pub struct Watches {
 }
 
 impl Watches {
-    /// `namespace`: `None` watches all namespaces together.
+    /// Prepares the watches of `namespace`, or of the whole cluster if that is `None`.
     pub fn new(client: Client, namespace: Option<Namespace>, store: Arc<ResourceStore>, metrics: Metrics) -> Self {
         Self { client, namespace, store, metrics }
     }
@@ -51,7 +52,8 @@ impl Watches {
                 Some(namespace) => store.reset_in(namespace, kind, stored),
                 None => store.reset(kind, stored),
             }
-            // A review in between has seen only the manifests.
+            // Schedules the check of resources for their status again: one that ran between the two resets saw the new
+            // manifests with the old index.
             store.manifests.all_changed();
         };
         let on_event = |event: Event<(Stored, Manifest)>| match event {
@@ -83,7 +85,7 @@ impl Watches {
         Ok(())
     }
 
-    /// The Services of apps tell which apps exist, also while they have no pod.
+    /// Watches the Services `<app id>-dapr`. They show which apps exist, even while an app has no pods.
     pub async fn watch_services(self, stop: CancellationToken) -> Result<(), BoxError> {
         let services = Collection::new(&ApiResource::erase::<Service>(&())).metadata_only();
         let informer = self.informer("Service", services.with_labels(&format!("{}=true", service::LABEL)));
@@ -139,7 +141,7 @@ impl Watches {
     }
 }
 
-/// `None` if the namespace is not a valid name.
+/// Converts an informer's key. Returns `None` if its namespace is not a valid name.
 pub fn object_key(key: &Key) -> Option<ObjectKey> {
     Some(ObjectKey { namespace: Namespace::parse(&key.namespace).ok()?, name: key.name.clone() })
 }

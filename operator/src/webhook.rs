@@ -1,8 +1,8 @@
-//! The conversion webhook for Subscriptions, and on the same port the webhooks of [`advice`]. They are meant for the API
-//! server, but every pod can reach them.
+//! The operator's HTTPS server for webhooks: the conversion webhook for Subscriptions, and the validating webhooks of
+//! [`advice`]. They are meant for the API server, but every pod can reach them.
 //!
-//! Every replica serves them with the operator's SVID. Objects that are converted only in part are logged and
-//! counted.
+//! Every replica serves them, with the operator's certificate from sentry. Subscriptions that are converted only in
+//! part are logged and counted.
 
 pub mod advice;
 pub mod crd;
@@ -33,16 +33,19 @@ use self::advice::Advisor;
 use self::metrics::WebhookMetrics;
 use crate::core::conversion::{self, Answer, NoReview, PartialConversion};
 
-/// The API server sends all objects of a list in one review. It stores none above 3 MiB.
+/// Max size of one request's body, in bytes. The API server sends all objects of a list in one `ConversionReview`. A
+/// single object always fits, because the API server stores none above 3 MiB.
 const BODY_LIMIT: usize = 16 << 20;
-/// Limit of all requests under way. Their answers take up to three times as much.
+/// Max total bytes of the bodies of all requests in flight. Their answers take up to three times as much.
 const BODIES_LIMIT: usize = 64 << 20;
-/// Time for a long list to pass the small buffers of a socket, in each direction. The API server waits 30 s.
+/// Timeout for reading a request's body, and for writing its answer. A long list needs time to pass the socket's small
+/// buffers. The API server waits 30 s in total.
 const TRANSFER: Duration = Duration::from_secs(20);
-/// Reviews up to this size take well under a millisecond and are converted on the async worker.
+/// Requests of up to this many bytes take well under a millisecond to convert, so that is done directly on the async
+/// worker.
 const CONVERTED_IN_PLACE: usize = 64 << 10;
 
-/// After `stop`, sends clients to other replicas before it closes.
+/// Serves the webhooks. After `stop`, it keeps answering while clients move to other replicas, and then closes.
 pub async fn serve(
     listener: TcpListener,
     tls: Arc<ServerConfig>,
@@ -78,7 +81,7 @@ async fn convert(
     }
     let own = conversions.of_address.of(address);
     let _first_of_address = own.acquire().await;
-    // The turn goes with the conversion, which runs on if the client leaves.
+    // The lock's guard moves into the blocking task, because the conversion keeps running if the client disconnects.
     let turn = Arc::clone(&conversions.turn).lock_owned().await;
     let converted = spawn_blocking(move || {
         let _turn = turn;
@@ -92,11 +95,12 @@ async fn convert(
 
 struct Conversions {
     metrics: WebhookMetrics,
-    /// Large reviews are converted one at a time, on a blocking thread.
+    /// The lock that makes large requests convert one at a time, on a blocking thread.
     turn: Arc<Mutex<()>>,
-    /// Only one review of each address waits for the turn, so a flood delays the API server by one conversion.
+    /// Lets only one request of each client address wait for `turn`. So a client that floods the webhook delays the API
+    /// server by at most one conversion.
     of_address: KeyedSemaphores<IpAddr>,
-    /// By the client's address, because the names in a review may be forged.
+    /// Rate-limits log lines by the client's address, because the names in a request may be forged.
     log: LogLimiter<IpAddr>,
 }
 

@@ -1,4 +1,5 @@
-//! The requests around an eviction.
+//! The calls to the API server that an eviction needs: reading the pod, its controller and the health of the control
+//! plane, and then evicting or deleting the pod.
 
 use std::time::Duration;
 
@@ -25,10 +26,10 @@ use crate::dynamic_resource::dynamic_api;
 use crate::pod_reader::all_pods;
 use crate::raw_object::RawObject;
 
-/// Limit of one API call.
+/// Timeout of one call to the API server.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Tells which pods are to be evicted.
+/// A predicate that says whether a pod has the fault for which pods are being evicted.
 pub type IsDue<'a> = &'a (dyn Fn(&Pod) -> bool + Sync);
 
 #[derive(Debug, thiserror::Error)]
@@ -47,11 +48,13 @@ impl ApiError {
     }
 }
 
+/// Runs a request to the API server with a timeout.
 pub async fn call<T>(request: impl Future<Output = kube::Result<T>>) -> Result<T, ApiError> {
     Ok(timeout(CALL_TIMEOUT, Box::pin(request)).await.map_err(|_elapsed| ApiError::NoAnswer)??)
 }
 
-/// `None` without the right, as with upstream's roles, or in a namespace that is being deleted with its roles.
+/// Turns a 403 Forbidden into `Ok(None)`. The operator may lack a permission under upstream's roles, or in a namespace
+/// that is being deleted together with its roles.
 pub fn if_allowed<T>(answer: Result<T, ApiError>) -> Result<Option<T>, ApiError> {
     match answer {
         Err(error) if error.is_forbidden() => Ok(None),
@@ -59,7 +62,8 @@ pub fn if_allowed<T>(answer: Result<T, ApiError>) -> Result<Option<T>, ApiError>
     }
 }
 
-/// A tenant's odd object is like none.
+/// Decodes an object, or returns `None` if that fails. So a tenant's malformed object counts as absent, and causes no
+/// error.
 fn parsed<T: DeserializeOwned>(object: &RawObject) -> Option<T> {
     serde_json::from_str(object.json()).ok()
 }
@@ -67,9 +71,9 @@ fn parsed<T: DeserializeOwned>(object: &RawObject) -> Option<T> {
 #[derive(Clone)]
 pub struct Cluster {
     pub client: Client,
-    /// That of the control plane.
+    /// The namespace of the control plane.
     pub namespace: Namespace,
-    /// The namespaces with the pods; `None` for the whole cluster.
+    /// The namespaces whose pods the operator watches. A single `None` means the whole cluster.
     pub scopes: Vec<Option<Namespace>>,
 }
 
@@ -78,7 +82,8 @@ impl Cluster {
         dynamic_api(self.client.clone(), resource, namespace)
     }
 
-    /// The webhook of a ready injector. One that may not be read counts as selecting all pods.
+    /// Returns the injector's webhook, or `None` if no injector is ready or the webhook does not exist. If the operator
+    /// may not read the webhook, it gets a default one, which selects all pods.
     pub async fn injector(&self) -> Result<Option<MutatingWebhook>, ApiError> {
         if !self.is_injector_ready().await? {
             return Ok(None);
@@ -88,11 +93,13 @@ impl Cluster {
         Ok(found.map_or_else(|| Some(MutatingWebhook::default()), |found| found?.webhooks?.into_iter().next()))
     }
 
-    /// Looks in other namespaces last, because a tenant can imitate the label.
+    /// Whether the injector's Deployment has a ready replica. It is looked up by name in the control plane's namespace.
+    /// Only if it is not found there are the watched namespaces searched by label, because a tenant can imitate that
+    /// label.
     async fn is_injector_ready(&self) -> Result<bool, ApiError> {
         let deployments =
             |scope: Option<&Namespace>| self.raw(&ApiResource::erase::<Deployment>(&()), scope.map(Namespace::as_str));
-        // The Deployment has the name of the webhook.
+        // The injector's Deployment has the same name as its webhook configuration.
         if let Some(own) = if_allowed(call(deployments(Some(&self.namespace)).get_opt(WEBHOOK)).await)?.flatten() {
             return Ok(is_injector_ready(parsed(&own).as_slice()));
         }
@@ -106,8 +113,8 @@ impl Cluster {
         Ok(false)
     }
 
-    /// A service that new sidecars wait for, and that has no ready replica. Users who need no actors or jobs may have
-    /// scaled those services to zero.
+    /// The name of a service that new sidecars wait for and that has no ready replica: sentry, placement or the
+    /// scheduler. The last two do not count if they are scaled to zero, as users who need no actors or jobs may do.
     pub(super) async fn missing_service(&self) -> Result<Option<&'static str>, ApiError> {
         let (deployment, set) = (ApiResource::erase::<Deployment>(&()), ApiResource::erase::<StatefulSet>(&()));
         for (resource, name, is_essential) in
@@ -126,6 +133,7 @@ impl Cluster {
         Ok(None)
     }
 
+    /// Whether the namespace selector and the object selector of the injector's `webhook` match the pod.
     pub(super) async fn selects(&self, webhook: MutatingWebhook, pod: &Pod) -> Result<bool, ApiError> {
         let selectors = WebhookSelectors {
             namespaces: webhook.namespace_selector.unwrap_or_default(),
@@ -139,20 +147,21 @@ impl Cluster {
         Ok(selectors.covers(pod, &labels.unwrap_or_default()))
     }
 
-    /// `None` if it is gone, or is being deleted.
+    /// Fetches the pod with this name and UID. Returns `None` if it is gone, replaced or terminating.
     pub async fn pod(&self, namespace: &str, name: &str, uid: &str) -> Result<Option<Pod>, ApiError> {
         let found = call(self.raw(&ApiResource::erase::<Pod>(&()), Some(namespace)).get_opt(name)).await?;
         let stays = |pod: &Pod| pod.metadata.uid.as_deref() == Some(uid) && pod.metadata.deletion_timestamp.is_none();
         Ok(found.as_ref().and_then(parsed).filter(stays))
     }
 
-    /// `None` if it is gone, is of another kind, or may not be read.
+    /// Fetches the controller that `owner` refers to. Returns `None` if it is gone, if the operator may not read it, or
+    /// if it is of a kind that [`Controller`] does not cover, such as a Job.
     pub(super) async fn controller(
         &self,
         namespace: &str,
         owner: &OwnerReference,
     ) -> Result<Option<Controller>, ApiError> {
-        // Kubernetes does not check the name in a reference.
+        // The name becomes part of the request's path, and Kubernetes does not validate names in owner references.
         if !is_known(owner) || !is_subdomain(&owner.name) {
             return Ok(None);
         }
@@ -163,7 +172,8 @@ impl Cluster {
         Ok(found.as_ref().and_then(parsed::<Controller>).filter(|it| it.metadata.uid.as_ref() == Some(&owner.uid)))
     }
 
-    /// A controller that is not known counts as wanting the pods that it has, and a Job as wanting none.
+    /// Lists the pods that `owner` controls, and determines how many it should have. If `controller` is `None`, the
+    /// desired number is taken to be the current one, or zero for a Job.
     pub(super) async fn replicas(
         &self,
         namespace: &str,
@@ -190,11 +200,12 @@ impl Cluster {
         })
     }
 
+    /// The API for the pods in the namespace of `pod`.
     fn pods_beside(&self, pod: &Pod) -> Api<RawObject> {
         self.raw(&ApiResource::erase::<Pod>(&()), pod.metadata.namespace.as_deref())
     }
 
-    /// The request names the UID, so a new pod of the same name is never evicted.
+    /// Evicts the pod. Its UID is a precondition of the request, so a new pod of the same name is never evicted.
     pub(super) async fn evict(&self, pod: &Pod) -> Result<(), ApiError> {
         // `Api::evict` of this version of kube puts the precondition where the API server ignores it.
         let eviction = Eviction {

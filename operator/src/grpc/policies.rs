@@ -1,7 +1,8 @@
-//! Gives a sidecar the form of each WorkflowAccessPolicy that it can enforce.
+//! Gives a sidecar the variant (*form*) of each WorkflowAccessPolicy that its release of daprd can enforce.
 //!
-//! Its version is looked up only if a policy has several forms. A connection belongs to one process, so a version that
-//! was found holds as long as the connection. One lock guards it and is never held across an await.
+//! There is one [`Policies`] for each connection. The sidecar's version is looked up from its pod only if a policy has
+//! several forms. A connection belongs to one process, so a version that was found stays valid for the whole
+//! connection. One lock guards the state, and is never held across an await.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -27,7 +28,8 @@ pub struct Policies {
 
 struct State {
     version: SidecarVersion,
-    /// The reason that was last reported for each policy, so that polls do not repeat it.
+    /// For each policy by name, the last reported reason for withholding a grant, so that the sidecar's polls do not
+    /// repeat the report.
     reported: HashMap<String, Arc<str>>,
 }
 
@@ -38,7 +40,8 @@ impl Policies {
         Self { store, pods, caller, state: Mutex::new(State { version, reported: HashMap::new() }) }
     }
 
-    /// After a failure, a running sidecar keeps the grants that it has, and a starting one asks again.
+    /// Returns the JSON of each policy in the form for this sidecar. Fails if the sidecar's version is needed and its
+    /// pods cannot be read. A running sidecar then keeps the grants that it has, and a starting one asks again.
     pub async fn list(&self, policies: &[Arc<ObjectVersion>]) -> Result<Vec<Bytes>, PodsUnreadable> {
         if policies.iter().any(|policy| !policy.object.forms.is_empty()) {
             self.look_up().await?;
@@ -47,7 +50,9 @@ impl Policies {
         Ok(policies.iter().map(|policy| self.form_of(policy)).collect())
     }
 
-    /// A change may revoke a grant, so it is sent even if the version is unknown. The next poll restores the rest.
+    /// Rewrites an event to carry the policy's form for this sidecar. A change may revoke a grant, so the event is sent
+    /// even if the version cannot be looked up, in the form for an unknown version. The sidecar's next poll restores
+    /// any grants that this withholds needlessly.
     pub async fn event(self: Arc<Self>, event: Event) -> Event {
         let json = if event.change == Change::Deleted {
             event.version.json_for(SidecarVersion::Unknown)
@@ -58,6 +63,7 @@ impl Policies {
         Event { version: Arc::new(ObjectVersion { json, ..(*event.version).clone() }), ..event }
     }
 
+    /// Determines the sidecar's version from the image tag in its pod, unless the version is already known.
     async fn look_up(&self) -> Result<(), PodsUnreadable> {
         if self.state.lock().version != SidecarVersion::Unknown {
             return Ok(());
@@ -74,7 +80,8 @@ impl Policies {
         Ok(())
     }
 
-    /// Reports a grant that the sidecar does not get, unless the policy suppresses that.
+    /// Returns the policy's JSON for this sidecar. If that form lacks a grant, reports this once as a problem, unless
+    /// an annotation of the policy suppresses the report.
     fn form_of(&self, policy: &ObjectVersion) -> Bytes {
         let mut state = self.state.lock();
         let (version, object) = (state.version, &policy.object);

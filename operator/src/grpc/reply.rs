@@ -1,4 +1,4 @@
-//! The body of a response: a list of objects, or events.
+//! The HTTP body of a gRPC response to a sidecar: either one message with objects, or a stream of update events.
 
 use std::convert::Infallible;
 use std::pin::Pin;
@@ -23,29 +23,30 @@ use crate::status::Refusal;
 
 #[derive(Default)]
 pub enum Reply {
-    /// Empty: the headers contain the status.
+    /// An empty body. The gRPC status is in the headers, or the trailers were already sent.
     #[default]
     Nothing,
-    /// A list of objects, then the status.
+    /// One message with objects, followed by trailers with the status OK.
     Objects(Chunks, SendTracker),
-    /// Events until one side closes the stream.
+    /// Update events, until one side closes the stream.
     Stream(Stream),
 }
 
 pub struct Stream {
     events: EventStream,
-    /// Set for WorkflowAccessPolicies.
+    /// Adapts each event to the sidecar's release. Set only for streams of WorkflowAccessPolicies.
     policies: Option<Arc<Policies>>,
-    /// An event that waits for the version of the sidecar. Later ones stay in their queue.
+    /// An event of a policy that waits while the sidecar's version is looked up. Later events stay in their queue
+    /// meanwhile.
     next: Option<BoxFuture<'static, Event>>,
     sending: SendTracker,
-    /// The second chunk of a large event.
+    /// The second chunk of a large event, which is sent next.
     rest: Option<Bytes>,
     stop: Pin<Box<WaitForCancellationFutureOwned>>,
 }
 
 impl Stream {
-    /// Ends with `Unavailable` after `stop`.
+    /// Creates the body of an update stream. When `stop` is cancelled, the stream ends with the status `Unavailable`.
     pub fn new(
         events: EventStream,
         policies: Option<Arc<Policies>>,

@@ -1,4 +1,4 @@
-//! The method and the message of a request.
+//! Parses a sidecar's gRPC request: the method from its path, and the message from its body.
 
 use std::time::Duration;
 
@@ -10,24 +10,25 @@ use crate::core::api_kind::ApiKind;
 use crate::status::Refusal;
 
 const SERVICE: &str = "/dapr.proto.operator.v1.Operator/";
-/// Names in Kubernetes have at most 253 bytes.
+/// Max size of a request's body, in bytes. A request has only a few Kubernetes names, of at most 253 bytes each.
 const REQUEST_LIMIT: usize = 4 << 10;
-/// Time for a request to arrive.
+/// Timeout for reading the body of a request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Method {
-    /// The text is the beginning of each error.
+    /// Lists the objects of a kind. The string is the prefix of the error message for a namespace that is not watched.
     List(ApiKind, &'static str),
+    /// Opens a stream of update events for a kind.
     Update(ApiKind),
     GetConfiguration,
     GetResiliency,
-    /// Always refused: upstream asks for an empty namespace here.
+    /// The predecessor of `ListSubscriptionsV2`. It names no namespace, so it is always refused, as in upstream.
     ListSubscriptions,
 }
 
 impl Method {
-    /// `None` for an unknown method.
+    /// The method for a request's HTTP path; `None` for an unknown method.
     pub fn of(path: &str) -> Option<Self> {
         Some(match path.strip_prefix(SERVICE)? {
             "ListComponents" => Self::List(ApiKind::Component, "error getting components"),
@@ -62,9 +63,9 @@ impl Method {
     }
 }
 
-/// Every method has the same message. Name and namespace are the first two fields, in an order that
-/// depends on the method. The third is the pod in `GetConfiguration`; sidecars up to 1.17 send a pod in other requests
-/// too.
+/// One message type that decodes the requests of all methods. The meaning of the first two strings depends on the
+/// method: one is the namespace, and in get calls the other is the object's name. In `GetConfiguration`, the third is
+/// the name of the sidecar's pod. Sidecars up to 1.17 name their pod in other requests too, where it is ignored.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct RequestMessage {
     #[prost(string, tag = "1")]

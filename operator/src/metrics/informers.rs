@@ -1,4 +1,5 @@
-//! Metrics about the watches of the API server.
+//! Metrics about the operator's watches of the API server: the numbers of lists, watches and failures, and how stale
+//! the cache of each kind is.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,7 +14,7 @@ use prometheus_client::metrics::gauge::ConstGauge;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-/// Health and counters of all watches, by kind. Read at each scrape.
+/// A Prometheus collector with the health and the counters of all informers, by kind. It reads them at each scrape.
 #[derive(Debug, Clone, Default)]
 pub struct Informers(Arc<Mutex<BTreeMap<&'static str, KindInformers>>>);
 
@@ -52,6 +53,7 @@ impl Informers {
     }
 }
 
+/// Whether the informer that sends on this channel still exists.
 fn is_running(health: &watch::Receiver<Health>) -> bool {
     health.has_changed().is_ok()
 }

@@ -1,7 +1,8 @@
-//! Reports the problems of resources on them: in their status, and by Events.
+//! The leader's task that reports the problems of Dapr resources, in their status and as Kubernetes Events.
 //!
-//! A namespace is reviewed as a whole, soon after one of its resources, Secrets or apps has changed. Only a status that
-//! differs is written. With CRDs that have no status, or without the right to write it, there are only the Events.
+//! Soon after a resource, Secret or app of a namespace has changed, the namespace is *reviewed*: all its resources are
+//! checked together. A status is written only if it differs from the stored one. If the CRDs have no status
+//! subresource, or the operator may not write it, there are only the Events.
 
 mod rollout;
 
@@ -31,17 +32,18 @@ use crate::dynamic_resource::{dynamic_api, reference_to, resource_of};
 use crate::raw_object::RawObject;
 use crate::resource_store::ResourceStore;
 
-/// Pause between two writes.
+/// Delay between the starts of two writes of a status.
 const PAUSE: Duration = Duration::from_millis(50);
-/// Pause while there is nothing to write.
+/// Polling interval while no write is due. It is also the time after which a run of reviews yields to the writes.
 const IDLE: Duration = Duration::from_millis(250);
-/// Writes under way. A webhook may hold up those of some resources.
+/// Max writes in flight. They run concurrently, because an admission webhook may stall the writes of some resources.
 const AT_ONCE: usize = 16;
-/// Limit of one API call.
+/// Timeout of one call to the API server.
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
-/// How often discovery is asked which kinds have a status.
+/// How often API discovery is asked which kinds have a status subresource.
 const DISCOVER_EVERY: Duration = Duration::from_secs(30);
-/// The pause after the review of a namespace is this many times as long as the review.
+/// The next review of a namespace waits at least this many times the duration of its last one. That limits a
+/// namespace's reviews to about 5% of the time.
 const REST: u32 = 20;
 const MANAGER: &str = "dapr-operator";
 
@@ -51,11 +53,12 @@ pub struct Conditions {
     events: Events,
     mode: StatusMode,
     rollout: Rollout,
-    /// The kinds whose CRD has a status.
+    /// The kinds whose CRD has a status subresource.
     kinds: BTreeSet<ApiKind>,
     queue: StatusQueue,
     reported: ProblemEvents,
     writes: JoinSet<(Namespace, Name, Result<(), WriteError>)>,
+    /// Whether the missing permission to write a status was already logged.
     is_forbidden: bool,
     log: LogLimiter<Namespace>,
 }
@@ -69,7 +72,7 @@ enum WriteError {
 }
 
 impl Conditions {
-    /// `namespace`: that of the operator.
+    /// Creates the task for one term of leadership. `namespace` is the operator's own.
     pub fn new(
         client: Client,
         namespace: &Namespace,
@@ -109,7 +112,8 @@ impl Conditions {
         stop.run_until_cancelled(work).await;
     }
 
-    /// Keeps what is known if discovery fails.
+    /// Asks API discovery which kinds have a status subresource, and schedules a review of all namespaces if that has
+    /// changed. If discovery fails, the previous result stays.
     async fn discover(&mut self) {
         let before = self.kinds.clone();
         for api_version in BTreeSet::from(ApiKind::ALL.map(ApiKind::api_version)) {
@@ -126,7 +130,7 @@ impl Conditions {
         }
     }
 
-    /// Returns when it is time for the next write.
+    /// Reviews the namespaces that are due. Stops early once that has taken [`IDLE`], so that writes are not starved.
     async fn review_due(&mut self) {
         let begun = Instant::now();
         for namespace in self.store.manifests.due() {
@@ -153,7 +157,8 @@ impl Conditions {
         self.store.manifests.end_review(namespace, begun.elapsed() * REST, again.map(|at| at.saturating_sub(now)));
     }
 
-    /// Returns whether a write was due.
+    /// Collects the finished writes, and starts the next one if it is due and allowed. Returns whether it took a write
+    /// from the queue.
     async fn write_next(&mut self) -> bool {
         while let Some(ended) = self.writes.try_join_next() {
             if let Ok((namespace, name, Err(error))) = ended {
@@ -176,10 +181,11 @@ impl Conditions {
     }
 
     fn failed(&mut self, namespace: &Namespace, (kind, name): &Name, error: &WriteError) {
-        // The review puts the write back into the queue, unless the resource is gone.
+        // Schedules a review, which queues the write again unless the resource is gone.
         self.store.manifests.changed(namespace);
         match error {
-            // Admission control may answer 403 too, for a single resource.
+            // The message identifies a missing RBAC permission. An admission webhook may answer 403 too, but only for a
+            // single resource.
             WriteError::Api(kube::Error::Api(status))
                 if status.code == 403 && status.message.contains("cannot patch") =>
             {
@@ -203,7 +209,7 @@ impl Conditions {
 async fn write(client: Client, namespace: &Namespace, write: &Write) -> Result<(), WriteError> {
     let Write { name: (kind, name), manifest, status, .. } = write;
     let status = status.to_json(manifest.status.as_ref(), &format!("{:.0}", Timestamp::now()));
-    // With the UID, a new resource of the same name does not get it.
+    // The UID in the patch keeps this status from being written to a new resource of the same name.
     let patch = Patch::Merge(json!({ "metadata": { "uid": manifest.uid }, "status": status }));
     let params = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
     let api = dynamic_api::<RawObject>(client, &resource_of(*kind), Some(namespace.as_str()));

@@ -1,4 +1,5 @@
-//! Reconciles the Services of Dapr-enabled workloads.
+//! The leader's task that creates, updates and deletes the Service `<app id>-dapr` of each Dapr-enabled workload. A
+//! workload *claims* the Service of its app id. A Service that no workload claims any more is an *orphan*.
 //!
 //! Watches of workloads and Services pass keys to kube-runtime's `Controller`. Reconciling a key reads the Service,
 //! compares it, and writes it only if it differs (docs/compatibility/operator.md#services). One lock guards the state
@@ -35,9 +36,10 @@ use crate::dynamic_resource::dynamic_api;
 use crate::metrics::Metrics;
 use crate::pod_reader::NOT_ENDED;
 
-/// Limit of one API call.
+/// Timeout of one call to the API server.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a Service must be unclaimed before it is deleted: a manifest may be applied in two steps.
+/// How long a Service must be unclaimed before it is deleted. The delay allows for a change that is applied in two
+/// steps.
 const ORPHANED_FOR: Duration = Duration::from_secs(30);
 
 #[derive(Debug, thiserror::Error)]
@@ -65,7 +67,7 @@ impl From<kube::Error> for CallError {
 pub struct Reconciler {
     pub client: Client,
     pub kinds: Vec<WorkloadKind>,
-    /// `None`: all namespaces.
+    /// The namespace to reconcile; `None` for all namespaces.
     pub namespace: Option<String>,
     pub mtls: Mtls,
     pub metrics: Metrics,
@@ -74,11 +76,12 @@ pub struct Reconciler {
 
 struct State {
     owners: Owners,
-    /// Of Services that were written or failed recently.
+    /// The backoff state of each Service that was recently written, or whose reconciliation failed.
     pacing: HashMap<ServiceKey, Pacing>,
     /// Services that no known workload claims.
     orphaned: HashMap<ServiceKey, Orphan>,
-    /// Owner and loser of each Service that were already reported.
+    /// For each Service that several workloads claim, the conflicts that were already reported, as pairs of the owner
+    /// and the workload that lost.
     losers: HashMap<ServiceKey, BTreeSet<(WorkloadKey, WorkloadKey)>>,
 }
 
@@ -90,7 +93,7 @@ struct Orphan {
 /// The metadata of a watched Service.
 struct ServiceMeta {
     key: ServiceKey,
-    /// Whether the operator's label is set on it.
+    /// Whether the Service has the operator's label, and a name that ends in `-dapr`.
     is_labelled: bool,
 }
 
@@ -105,7 +108,7 @@ impl ServiceMeta {
     }
 }
 
-/// A running [`Reconciler`], which its watches share.
+/// The state of a running [`Reconciler`], shared by its watches and its reconciliations.
 struct Shared {
     reconciler: Reconciler,
     state: Mutex<State>,
@@ -157,7 +160,8 @@ impl Shared {
                 }
                 Event::Absent => (None, state.owners.reset(kind, Vec::new())),
             };
-            // A Service whose owner no longer claims it may wait for this change.
+            // The deletion of an orphaned Service depends on its former owner, so a change of that workload reconciles
+            // it again.
             let is_changed = |owner: &WorkloadKey| changed.as_ref().map_or(owner.kind == kind, |key| key == owner);
             let orphans = state.orphaned.iter().filter(|(_, orphan)| is_changed(&orphan.owner));
             effects.reconcile.extend(orphans.map(|(service, _)| service.clone()));
@@ -169,7 +173,8 @@ impl Shared {
         informer.run(read, on_event, CancellationToken::new()).await;
     }
 
-    /// Finds Services that were changed by others or that no workload claims.
+    /// Watches Services, and queues those that are claimed or have the operator's label. This finds changes by others,
+    /// and Services that no workload claims.
     async fn watch_services(&self) {
         let on_event = |event: Event<ServiceMeta>| {
             let mut effects = Effects::default();
@@ -180,7 +185,7 @@ impl Shared {
                 Event::Apply(service) => {
                     effects.reconcile.extend(Some(service).filter(is_ours).map(|service| service.key));
                 }
-                // The event carries no labels.
+                // A deletion carries no labels, so only claimed Services are queued.
                 Event::Delete(Key { namespace, name }) => {
                     effects.reconcile.extend(Some(ServiceKey { namespace, name }).filter(|key| claimed.contains(key)));
                 }
@@ -198,7 +203,7 @@ impl Shared {
         informer.run(ServiceMeta::read, on_event, CancellationToken::new()).await;
     }
 
-    /// `kind`: value of this label in the metrics.
+    /// Creates an informer for `collection` in the reconciled namespace. Its metrics have `kind` as their label.
     fn informer(&self, kind: &'static str, collection: Collection) -> Informer {
         let Reconciler { client, namespace, metrics, .. } = &self.reconciler;
         let informer = Informer::new(client.clone(), collection.in_namespace(namespace.as_deref()));
@@ -223,7 +228,8 @@ impl Shared {
         again.map_or(Next::await_change(), |at| Next::requeue(at.saturating_duration_since(now())))
     }
 
-    /// Returns when to reconcile again without a change.
+    /// Reads the Service, makes the write that it needs, and reports the outcome. Returns when to reconcile it again
+    /// even if nothing changes.
     async fn reconcile(&self, key: &ServiceKey) -> Option<Instant> {
         let begun = now();
         let candidates = self.state.lock().owners.candidates(key);
@@ -303,7 +309,8 @@ impl Shared {
         Ok(Outcome::Wrote)
     }
 
-    /// Whether the Service was unclaimed for long enough and its owner, read again, confirms it.
+    /// Whether the Service has been unclaimed for [`ORPHANED_FOR`], and a fresh read of its owner confirms that the
+    /// owner is gone or no longer wants it.
     async fn is_orphaned_for_good(&self, key: &ServiceKey, owner: &Owner) -> Result<bool, CallError> {
         if !self.state.lock().is_long_orphaned(key, owner, now()) {
             return Ok(false);
@@ -344,7 +351,8 @@ impl State {
         now >= self.orphaned.entry(key.clone()).or_insert_with(first).deletable_at
     }
 
-    /// Workloads that lost the Service and have no Event about that yet.
+    /// Returns the workloads that lost the Service to another one and have not been reported yet, and records them as
+    /// reported.
     fn new_losers(&mut self, key: &ServiceKey, decision: &Decision) -> Vec<Workload> {
         let reported = self.losers.remove(key).unwrap_or_default();
         let Some(owner) = decision.owner.as_ref().filter(|_| !decision.losers.is_empty()) else {
@@ -356,7 +364,7 @@ impl State {
     }
 }
 
-/// Follows the paused clock of tests.
+/// The current time from tokio's clock, which tests can pause.
 fn now() -> Instant {
     tokio::time::Instant::now().into_std()
 }

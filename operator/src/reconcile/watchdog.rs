@@ -1,6 +1,8 @@
-//! Evicts pods without a sidecar so that they are created again with one.
+//! The watchdog: the leader's task that evicts pods which ask for a sidecar and have none, so that they are created
+//! again with one.
 //!
-//! One pass at a time: it lists all candidates, then offers one after another to the [`Gate`] at an even pace.
+//! It runs one *pass* at a time. A pass lists all candidates, and then asks the [`Gate`] to evict one after another, at
+//! a limited rate. The gate spares a pod if its eviction could do harm.
 
 mod reporter;
 
@@ -28,11 +30,12 @@ use crate::eviction::{Gate, Outcome, Request};
 use crate::raw_object::RawObject;
 use crate::uninjected_pods::EVENT_REASON;
 
-/// Pause after a failed pass until one has succeeded, and while pods wait for a replacement that is starting.
+/// Delay before the next pass while no pass has succeeded yet, or while pods wait for the replacement of a recently
+/// evicted one.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
-/// Pause before the next pass with `--watch-interval once` if the last one has left work.
+/// With `--watch-interval once`: the delay before another pass, if the last one has left work.
 const BLOCKED_AGAIN: Duration = Duration::from_mins(1);
-/// Page size of a list: whole pods pass through memory.
+/// Pods in one page of a list. It is small, because each page holds full pods in memory.
 const PAGE: u32 = 100;
 
 #[derive(Debug, thiserror::Error)]
@@ -46,6 +49,7 @@ enum PassError {
 pub struct Watchdog {
     gate: Gate,
     labelling: Labelling,
+    /// Minimum time between two evictions.
     pace: Duration,
     last_eviction: Option<Instant>,
     reporter: Reporter,
@@ -53,9 +57,10 @@ pub struct Watchdog {
 
 #[derive(Default)]
 struct Pass {
-    /// Whether a pod was left for a reason that passes, or a replacement is still to come.
+    /// Whether work remains: a pod was not evicted for a temporary reason, or a replacement is not ready yet.
     is_blocked: bool,
-    /// The UIDs of the controllers whose ready pods wait for a replacement.
+    /// UIDs of the controllers that lack a ready pod, or whose pods wait for a service of the control plane. Their
+    /// ready pods are skipped for the remainder of the pass.
     waiting: HashSet<String>,
 }
 
@@ -108,7 +113,8 @@ impl Watchdog {
         Ok(pass)
     }
 
-    /// Skips pods that cannot be read, and one of several namespaces if it may not be listed: the rights in a
+    /// Lists the pods that the watchdog has to evict, label or report. Skips pods that cannot be parsed. If several
+    /// namespaces are watched, it also skips one that it may not list, because the operator's permissions in a
     /// namespace are deleted with it.
     async fn candidates(&mut self) -> Result<Vec<Candidate>, ApiError> {
         let mut candidates = Vec::new();
@@ -148,7 +154,8 @@ impl Watchdog {
     }
 
     async fn process(&mut self, candidate: &Candidate, pass: &mut Pass) -> Result<(), PassError> {
-        // Pods that only get a label wait as well, because that is decided later.
+        // The rate limit also delays pods that only get a label, because the verdict comes from reading the pod after
+        // the wait.
         if let Some(last) = self.last_eviction {
             sleep_until(last + self.pace).await;
         }

@@ -1,4 +1,4 @@
-//! The part of a Deployment, StatefulSet or Rollout that its Service depends on.
+//! Decodes the fields of a Deployment, StatefulSet or Argo Rollout that the app's Service depends on.
 //!
 //! Decoding never fails because of the spec, so one bad object cannot break a list or watch.
 
@@ -14,7 +14,8 @@ use crate::core::service::owners::Reading;
 use crate::core::service::{TEMPLATE_KEYS, Workload, WorkloadKey, WorkloadKind};
 use crate::dynamic_resource::dynamic_resource;
 
-/// Only the name is kept of workloads that do not contain this text. Most have nothing to do with Dapr.
+/// The spec of a workload is parsed only if its JSON contains this text. Most workloads have nothing to do with Dapr,
+/// and only their identifying metadata is kept.
 const ENABLED: &str = "dapr.io/enabled";
 
 #[derive(Debug, Clone)]
@@ -70,7 +71,7 @@ impl WorkloadObject {
             uid,
             created: self.meta.creation_timestamp.as_ref().map_or(0, |time| time.0.as_second()),
             is_deleted: self.meta.deletion_timestamp.is_some(),
-            // The API server's default.
+            // One replica is the API server's default.
             replicas: spec.replicas.unwrap_or(1),
             selector: spec.selector.unwrap_or_default(),
             labels,
@@ -82,7 +83,7 @@ impl WorkloadObject {
 type Texts = BTreeMap<String, String>;
 
 impl TemplateMetadata {
-    /// Returns annotations and labels, in this order.
+    /// Returns the annotations and the labels, in this order. Fails if one of their values is not a string.
     fn texts(self) -> Result<(Texts, Texts), String> {
         Ok((texts("annotations", self.annotations)?, texts("labels", self.labels)?))
     }

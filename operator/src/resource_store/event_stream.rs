@@ -1,4 +1,5 @@
-//! The events of one stream, from the index to the connection of the sidecar.
+//! One update stream of a sidecar. It is registered with the namespace's index, and hands the queued events to the
+//! sidecar's connection.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -11,7 +12,7 @@ use crate::core::distribution::index::{Caller, Sent};
 use crate::core::distribution::object_version::Event;
 use crate::core::distribution::sidecars::StreamId;
 
-/// Dropping it closes the stream.
+/// The receiving end of a stream's queue of events. Dropping it removes the stream from the index.
 pub struct EventStream {
     store: Arc<ResourceStore>,
     shard: Arc<Shard>,
@@ -21,7 +22,8 @@ pub struct EventStream {
 }
 
 impl ResourceStore {
-    /// `connection`: the number of the sidecar's connection.
+    /// Opens an update stream of `kind` for the caller. `connection` is the number that identifies the sidecar's
+    /// connection.
     pub fn subscribe(self: &Arc<Self>, kind: ApiKind, caller: Caller, connection: u64) -> EventStream {
         EventStream::open(Arc::clone(self), kind, caller, connection)
     }

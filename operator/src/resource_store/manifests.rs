@@ -1,6 +1,8 @@
-//! The manifests of all resources, the apps that have a Service, and when each namespace has to be reviewed.
+//! Holds the inputs of reviews, and schedules them. A *review* is the leader's check of all Dapr resources in a
+//! namespace, from which their status follows.
 //!
-//! One lock guards them. It is never held across an await, or together with that of an index.
+//! The inputs are each resource's manifest, which is its JSON as written, and the apps that have a Service. One lock
+//! guards all of it. That lock is never held across an await, or together with the lock of an index.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,7 +18,7 @@ use crate::core::reporting::condition::Digest;
 use crate::core::reporting::manifest::Manifest;
 use crate::core::reporting::review::Name;
 
-/// Time from a change to the review, in which the objects that are applied with it arrive.
+/// Delay from a change to the review, so that objects which are applied together are reviewed together.
 const SETTLE: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
@@ -25,18 +27,21 @@ pub struct Manifests(Mutex<State>);
 #[derive(Default)]
 struct State {
     namespaces: BTreeMap<Namespace, Contents>,
-    /// IDs of apps, by their namespace.
+    /// The IDs of the apps that have a Service, by namespace.
     services: BTreeMap<Namespace, BTreeSet<String>>,
-    /// The namespaces whose Services were listed; `None` for all.
+    /// The namespaces whose Services have been listed. An entry `None` stands for the whole cluster.
     services_listed: BTreeSet<Option<Namespace>>,
 }
 
 #[derive(Default)]
 struct Contents {
     manifests: BTreeMap<Name, Arc<Manifest>>,
-    /// Statuses that were written since the last review. Their arrival on the watch causes no review.
+    /// The statuses that the operator has written since the last review. When the watch reports such a write, that
+    /// causes no new review.
     written: BTreeMap<Name, Digest>,
+    /// When the next review is due; `None` if none is needed.
     due: Option<Instant>,
+    /// The end of the pause after the last review.
     not_before: Option<Instant>,
 }
 
@@ -70,7 +75,7 @@ impl State {
     }
 }
 
-/// `scope`: `None` for all namespaces.
+/// Whether `scope` covers `namespace`. The scope `None` covers all namespaces.
 fn is_in(scope: Option<&Namespace>, namespace: &Namespace) -> bool {
     scope.is_none_or(|scope| scope == namespace)
 }
@@ -91,7 +96,8 @@ impl Manifests {
         }
     }
 
-    /// Replaces the manifests of a kind by the result of a list. `scope`: `None` for all namespaces.
+    /// Replaces the manifests of a kind by the result of a list. `scope` is the listed namespace, or `None` for the
+    /// whole cluster.
     pub fn reset(&self, scope: Option<&Namespace>, kind: ApiKind, listed: Vec<(ObjectKey, Manifest)>) {
         let mut state = self.0.lock();
         for (_, contents) in state.namespaces.iter_mut().filter(|(namespace, _)| is_in(scope, namespace)) {
@@ -103,7 +109,7 @@ impl Manifests {
         }
     }
 
-    /// `app`: the namespace and ID of an app that has a Service.
+    /// Records that an app has a Service. `app` holds the app's namespace, and its app id as the name.
     pub fn apply_service(&self, app: ObjectKey) {
         let mut state = self.0.lock();
         if state.services.entry(app.namespace.clone()).or_default().insert(app.name) {
@@ -129,14 +135,14 @@ impl Manifests {
         state.namespaces.iter_mut().filter(|(namespace, _)| is_in(scope, namespace)).for_each(|(_, it)| it.changed());
     }
 
-    /// `None` until the Services of the namespace are listed.
+    /// The IDs of the namespace's apps that have a Service. `None` until its Services are listed.
     pub fn apps_with_service(&self, namespace: &Namespace) -> Option<BTreeSet<String>> {
         let state = self.0.lock();
         let is_listed = state.services_listed.iter().any(|scope| is_in(scope.as_ref(), namespace));
         is_listed.then(|| state.services.get(namespace).cloned().unwrap_or_default())
     }
 
-    /// Something that the status of its resources depends on has changed.
+    /// Schedules a review of the namespace, because something that the status of its resources depends on has changed.
     pub fn changed(&self, namespace: &Namespace) {
         self.0.lock().changed(namespace);
     }
@@ -145,14 +151,14 @@ impl Manifests {
         self.0.lock().namespaces.values_mut().for_each(Contents::changed);
     }
 
-    /// The namespaces to review, the one that has waited longest first.
+    /// The namespaces whose review is due, the longest overdue first.
     pub fn due(&self) -> Vec<Namespace> {
         let (state, now) = (self.0.lock(), Instant::now());
         let due = state.namespaces.iter().filter_map(|(name, it)| Some((it.due.filter(|at| *at <= now)?, name)));
         due.collect::<BTreeSet<_>>().into_iter().map(|(_, name)| name.clone()).collect()
     }
 
-    /// Returns the manifests for a review. Changes from now on cause another one.
+    /// Starts a review, and returns the namespace's manifests. Any change from now on schedules another review.
     pub fn begin_review(&self, namespace: &Namespace) -> Vec<(Name, Arc<Manifest>)> {
         let mut state = self.0.lock();
         let Some(contents) = state.namespaces.get_mut(namespace) else {
@@ -166,7 +172,8 @@ impl Manifests {
         manifests
     }
 
-    /// The next review is after `pause` at the earliest, and after `again` at the latest.
+    /// Ends a review. The next one waits at least for `pause`. If `again` is given, a review is scheduled after that
+    /// time even without a change.
     pub fn end_review(&self, namespace: &Namespace, pause: Duration, again: Option<Duration>) {
         if let Some(contents) = self.0.lock().namespaces.get_mut(namespace) {
             let now = Instant::now();
@@ -177,7 +184,8 @@ impl Manifests {
         }
     }
 
-    /// To be called before a status is written. Returns whether that is still necessary.
+    /// Must be called before the status with this `digest` is written. Returns whether the resource still exists and
+    /// has another status. If so, remembers the write, so that its echo on the watch causes no review.
     pub fn begin_write(&self, namespace: &Namespace, name: &Name, digest: Digest) -> bool {
         let mut state = self.0.lock();
         let Some(contents) = state.namespaces.get_mut(namespace) else {

@@ -1,4 +1,5 @@
-//! References to Secrets that were added or removed, until the task that fetches Secrets takes them.
+//! A queue from the namespaces' indexes to the task that fetches Secrets. It says which Secrets objects have begun or
+//! ceased to refer to. For each Secret, only the latest request is kept.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +13,7 @@ use crate::core::encoding::object::ObjectKey;
 pub struct SecretWork {
     /// Secrets to fetch, because an object refers to them.
     pub wanted: BTreeSet<ObjectKey>,
-    /// Secrets without any reference left.
+    /// Secrets to forget, because no object refers to them any more.
     pub released: BTreeSet<ObjectKey>,
 }
 
@@ -41,7 +42,7 @@ impl SecretWorkQueue {
         self.added.notify_one();
     }
 
-    /// Waits until there is work.
+    /// Waits until there is work, and removes all of it from the queue.
     pub async fn take(&self) -> SecretWork {
         loop {
             let work = std::mem::take(&mut *self.work.lock());

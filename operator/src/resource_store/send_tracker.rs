@@ -1,4 +1,5 @@
-//! Tracks which messages to sidecars are not sent yet.
+//! Tracks the messages that were handed to a sidecar's connection and are not sent yet. This lets the store find and
+//! close connections whose sidecar has stopped reading, and so keeps old versions of objects in memory.
 
 use std::sync::Arc;
 
@@ -16,6 +17,7 @@ pub struct SendTracker {
     connection: CancellationToken,
 }
 
+/// The owner of a tracked buffer. Dropping it removes the message from the namespace's unsent ones.
 struct Message {
     bytes: Bytes,
     shard: Arc<Shard>,
@@ -23,20 +25,21 @@ struct Message {
 }
 
 impl ResourceStore {
-    /// For the messages to a sidecar of `namespace`. If it does not read them, `connection` may be cancelled.
+    /// Creates a tracker for the messages to a sidecar of `namespace`. The store may cancel the token `connection` if
+    /// the sidecar does not read them.
     pub fn send_tracker(self: &Arc<Self>, namespace: &Namespace, connection: &CancellationToken) -> SendTracker {
         SendTracker { store: Arc::clone(self), shard: self.shard(namespace), connection: connection.clone() }
     }
 }
 
 impl SendTracker {
-    /// The message counts as unsent until the last clone of the result is dropped.
+    /// Wraps a message, which then counts as unsent until the last clone of the returned buffer is dropped.
     pub fn track(&self, bytes: Bytes) -> Bytes {
         let number = self.shard.unsent.lock().add(self.connection.clone(), self.store.now());
         Bytes::from_owner(Message { bytes, shard: Arc::clone(&self.shard), number })
     }
 
-    /// Counts the memory that the namespace of the sidecar needs.
+    /// The counter of the memory that versions of objects use in the sidecar's namespace.
     pub fn memory(&self) -> &Memory {
         &self.shard.memory
     }

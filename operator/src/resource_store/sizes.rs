@@ -1,4 +1,5 @@
-//! Metrics about the contents of the store.
+//! Gauges of the resource store's contents, by kind: served objects, unreadable objects, and open update streams of
+//! sidecars.
 
 use std::fmt;
 use std::sync::{Arc, Weak};
@@ -11,7 +12,7 @@ use prometheus_client::metrics::gauge::ConstGauge;
 use super::ResourceStore;
 use crate::core::api_kind::ApiKind;
 
-/// Numbers of objects and streams, read at each scrape.
+/// A Prometheus collector that counts the store's objects and streams at each scrape.
 #[derive(Clone)]
 pub struct Sizes {
     store: Weak<ResourceStore>,
@@ -29,7 +30,7 @@ impl fmt::Debug for Sizes {
     }
 }
 
-/// Sums over all namespaces, by [`ApiKind::index`].
+/// Totals over all namespaces. Each array has one element for each kind, at [`ApiKind::index`].
 #[derive(Default)]
 struct Sums {
     objects: [usize; ApiKind::ALL.len()],

@@ -1,7 +1,9 @@
-//! The validating webhooks, which warn about missing apps, pub/subs and Secrets, and accept every resource.
+//! The validating webhooks, which warn a user who applies a Dapr resource about missing apps, pub/subs and Secrets.
+//! They never refuse a resource.
 //!
-//! Their answers tell what exists in a namespace. So the API server calls each only for users who may read that
-//! anyway, and only a request with the token in its path is answered: any pod can reach the port.
+//! Their warnings reveal what exists in a namespace. So the API server calls each webhook only for users who may read
+//! those objects anyway. Any pod can reach the port, so a request is answered only if its path contains the secret
+//! token from the webhooks' configuration.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,15 +25,15 @@ use crate::core::api_kind::ApiKind;
 use crate::core::reporting::advice::{self, Applied};
 use crate::resource_store::ResourceStore;
 
-/// Limit for looking up a Secret. The API server waits 3 s.
+/// Timeout for looking up a Secret. The API server waits 3 s for the webhook's answer.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
-/// Components among which a similar name is sought.
+/// Max Components whose names are searched for one that resembles the name of a missing pub/sub.
 const COMPONENTS: usize = 500;
 
 /// What a webhook warns about.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Topic {
-    /// Apps and Components.
+    /// Missing apps in a resource's scopes, and the missing pub/sub Component of a Subscription.
     References,
     Secrets,
 }
@@ -39,7 +41,7 @@ pub enum Topic {
 impl Topic {
     pub const ALL: [Self; 2] = [Self::References, Self::Secrets];
 
-    /// The beginning of its path, and of the name of its webhook.
+    /// The topic's name, which is the first segment of its URL path and the first label of its webhook's name.
     pub fn name(self) -> &'static str {
         match self {
             Self::References => "references",
@@ -47,7 +49,7 @@ impl Topic {
         }
     }
 
-    /// Returns the topic and the token in a path.
+    /// Splits a URL path of the form `/<topic>/<token>`.
     pub fn of(path: &str) -> Option<(Self, &str)> {
         let (name, token) = path.strip_prefix('/')?.split_once('/')?;
         Self::ALL.into_iter().find(|topic| topic.name() == name && !token.is_empty()).map(|topic| (topic, token))
@@ -57,12 +59,13 @@ impl Topic {
 pub struct Advisor {
     client: Client,
     store: Arc<ResourceStore>,
+    /// Limits the CPU time for warnings. If the limit is reached, a request is answered without warnings.
     spare_time: SpareTime,
-    /// `None` until it was read.
+    /// The token that a request's path must contain. `None` until it was read from the webhooks' configuration.
     token: watch::Receiver<Option<String>>,
 }
 
-/// Reads the body only after the token was checked.
+/// Answers an AdmissionReview. The token is checked before the body is read, and a wrong one gets a 404.
 pub(super) async fn answer(State(advisor): State<Arc<Advisor>>, uri: Uri, body: Body) -> Result<Response, BodyError> {
     let Some(topic) = advisor.topic(uri.path()) else { return Ok(not_found().await) };
     let body = read_body(body).await?;
@@ -90,7 +93,7 @@ impl Advisor {
         Self { client, store, spare_time: SpareTime::default(), token }
     }
 
-    /// `None` for a path without the right token.
+    /// The topic of a request's path; `None` if the path lacks the right token.
     fn topic(&self, path: &str) -> Option<Topic> {
         let (topic, given) = Topic::of(path)?;
         let is_same = |token: &String| verify_slices_are_equal(token.as_bytes(), given.as_bytes()).is_ok();
@@ -109,8 +112,11 @@ impl Advisor {
         warnings
     }
 
-    /// Reads no value. A Secret that the operator may not read gets no warning. The resource is parsed again after the
-    /// look-ups, so that waiting requests hold only their text.
+    /// Returns warnings about the Secrets that the resource refers to and that do not exist. Only their metadata is
+    /// fetched, and a Secret that the operator may not read gets no warning.
+    ///
+    /// The resource is parsed again after the lookups, so that a waiting request holds only its unparsed body in
+    /// memory.
     async fn about_secrets(&self, body: Bytes) -> Option<Vec<String>> {
         let shared = body.clone();
         let wanted = move || advice::read(&shared).map(|applied| (applied.secrets(), applied.namespace));

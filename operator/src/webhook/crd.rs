@@ -1,9 +1,9 @@
-//! Keeps the conversion webhook in the Subscription CRD up to date: namespace and CA bundle.
+//! Keeps the namespace and the CA bundle of the conversion webhook in the Subscription CRD up to date.
 //!
-//! Checks the CRD when the trust anchors change and every few seconds, because `helm upgrade` and others overwrite
-//! it, and until it is repaired no object of the other version can be read. [`crate::core::conversion::crd_claim`] decides
-//! whether to write. A CRD that is missing or cannot be changed is reported once and checked again with growing
-//! pauses. Readiness does not depend on it.
+//! The CRD is checked whenever the trust anchors change, and every few seconds. `helm upgrade` and other tools
+//! overwrite it, and until it is repaired, Subscriptions cannot be converted between their API versions.
+//! [`crate::core::conversion::crd_claim`] decides whether to write. A CRD that is missing or cannot be changed is
+//! reported once, and checked again with backoff. It does not keep the operator from becoming ready.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,17 +25,18 @@ use crate::core::conversion::crd_claim::{Bundle, Claim, Found, State, Verdict};
 
 const CRD: &str = "subscriptions.dapr.io";
 const CRDS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
-/// Check interval while the CRD is as it should be. Subscriptions of the other version may be unreadable for as long.
-/// The CRD has 20 KiB.
+/// Interval between checks while the CRD can be read. After an overwrite, conversions may fail for this long. Each
+/// check fetches the CRD, which has 20 KiB.
 const CHECK_EVERY: Duration = Duration::from_millis(1500);
-/// Pauses while the CRD is missing or cannot be changed.
+/// Backoff between checks while the CRD is missing, has no webhook, or cannot be read or changed.
 const BACKOFF: Backoff = Backoff { first: Duration::from_secs(2), longest: Duration::from_mins(1) };
-/// Limit of one API call.
+/// Timeout of one call to the API server.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
-/// The service becomes ready after this time even if the API server fails.
+/// If the API server keeps failing, the operator stops waiting for a successful check after this time, and can become
+/// ready.
 const READY_ANYWAY: Duration = Duration::from_secs(15);
 
-/// The CRD was left to another control plane.
+/// A conflict with another control plane that also claims the conversion webhook. This operator has left the CRD to it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Contest {
     pub crd: &'static str,
@@ -76,7 +77,7 @@ pub struct Patcher {
     on_contest: OnContest,
 }
 
-/// All fields are optional, so that an unexpected CRD can be reported.
+/// The part of the CRD that is checked. All fields are optional, so that an unexpected CRD can be decoded and reported.
 #[derive(Deserialize)]
 struct Crd {
     #[serde(default)]
@@ -132,7 +133,8 @@ impl Patcher {
         self
     }
 
-    /// `target` becomes ready after the first check.
+    /// Checks and repairs the CRD until `stop`. The health `target` becomes ready after the first check with a definite
+    /// result, or after 15 s of failed checks.
     pub async fn run(mut self, target: Target, stop: CancellationToken) -> Result<(), BoxError> {
         stop.clone().run_until_cancelled_owned(self.keep_up_to_date(&target)).await;
         Ok(())
@@ -160,7 +162,8 @@ impl Patcher {
                     BACKOFF.after(failures)
                 }
             };
-            // A new CA bundle that could not be written yet remains to be written.
+            // `anchors_changed` stays set until the new CA bundle is written, or the CRD is left to another control
+            // plane.
             let is_settled = matches!(checked.state, State::InPlace | State::Contested);
             anchors_changed = tokio::select! {
                 biased;
@@ -172,7 +175,7 @@ impl Patcher {
         std::future::pending::<()>().await;
     }
 
-    /// Waits for the first trust anchors.
+    /// Returns the current trust anchors, and waits if there are none yet. Returns `None` if their source has ended.
     async fn known_anchors(&mut self) -> Option<Arc<TrustAnchors>> {
         let anchors = self.anchors.wait_for(Option::is_some).await.ok()?;
         anchors.clone()

@@ -1,4 +1,5 @@
-//! Metrics of the webhook and of its CRD.
+//! Metrics of the operator's webhook server, of the conversion of Subscriptions, and of the conversion webhook's entry
+//! in the Subscription CRD.
 
 use std::sync::atomic::AtomicI64;
 

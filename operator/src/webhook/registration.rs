@@ -1,7 +1,8 @@
-//! Keeps the CA bundle and the paths in the ValidatingWebhookConfiguration up to date.
+//! Keeps the CA bundle and the URL paths in the operator's ValidatingWebhookConfiguration up to date.
 //!
 //! The chart sets neither. The leader writes them, with a random token in the paths, and every replica reads the token
-//! from there. Without the object, or without the right to read it, there are no such webhooks.
+//! from there to authenticate the API server's requests. If the configuration does not exist, or the operator may not
+//! read it, the validating webhooks are off.
 
 use std::time::Duration;
 
@@ -18,9 +19,9 @@ use tokio::time::{sleep, timeout};
 use super::advice::Topic;
 
 const NAME: &str = "dapr-operator";
-/// Pause while the object lacks something.
+/// Delay before the next check while the configuration lacks the current CA bundle or the paths.
 const SOON: Duration = Duration::from_secs(2);
-/// Pause while it is complete or cannot be read.
+/// Delay before the next check while the configuration is up to date, or after a failed check.
 const LATER: Duration = Duration::from_secs(15);
 const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -30,6 +31,7 @@ pub struct Registration {
     pub namespace: Namespace,
     pub anchors: AnchorsRx,
     pub leading: watch::Receiver<bool>,
+    /// Publishes the token in the paths to the webhook server.
     pub token: watch::Sender<Option<String>>,
 }
 
@@ -42,7 +44,7 @@ impl Registration {
                 let error = checked.as_ref().ok().and_then(|checked| checked.as_ref().err());
                 let is_absent = matches!(error, Some(kube::Error::Api(status)) if matches!(status.code, 403 | 404));
                 if let Some(error) = error.filter(|_| !is_absent && !is_logged) {
-                    // The text of a refusal may repeat the path.
+                    // Only the status code is logged, because the error's text may quote the path with the token.
                     let code = if let kube::Error::Api(status) = error { Some(status.code) } else { None };
                     tracing::warn!(code, name = NAME, "validating webhook configuration cannot be updated, retrying");
                 }
@@ -54,7 +56,8 @@ impl Registration {
         Ok(())
     }
 
-    /// Returns whether the object was complete.
+    /// Reads the configuration, and publishes its token. The leader also patches it if it is out of date. Returns
+    /// whether it was already up to date.
     async fn check(&self) -> kube::Result<bool> {
         let api = Api::<ValidatingWebhookConfiguration>::all(self.client.clone());
         let found = api.get(NAME).await?;

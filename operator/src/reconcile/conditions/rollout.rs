@@ -1,7 +1,7 @@
-//! Finds out whether replicas of another release of the operator are running.
+//! Detects a rollout of the operator itself, during which replicas of another release may be running.
 //!
-//! Upstream's operator sends every write of a resource to its sidecars, also that of a status, and some of them then
-//! reopen a Subscription or restart. So no status is written during an upgrade or a rollback.
+//! Upstream's operator sends every write of a resource to its sidecars, even a write of the status, and some sidecars
+//! then reopen a Subscription or restart. So no status is written during an upgrade or a rollback.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use kube::Client;
 use kube::api::{ApiResource, PartialObjectMeta};
 use tokio::time::{Instant, timeout};
 
-/// How long an answer holds. A new replica needs longer to get its first sidecar.
+/// How long the result of a check is cached. A new replica needs longer than this to get its first sidecar.
 const HOLDS_FOR: Duration = Duration::from_secs(2);
 const LIST_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -32,7 +32,8 @@ impl Rollout {
         Self { client, replicas, checked_at: None, is_under_way: false }
     }
 
-    /// If the pods cannot be listed, the last answer holds.
+    /// Whether the operator's running pods come from more than one pod template. If the pods cannot be listed, returns
+    /// the previous result.
     pub async fn is_under_way(&mut self) -> bool {
         if self.checked_at.is_none_or(|at| at.elapsed() >= HOLDS_FOR) {
             if let Ok(Ok(templates)) = timeout(LIST_TIMEOUT, list(&self.client, &self.replicas, template)).await {
@@ -48,7 +49,8 @@ impl Rollout {
     }
 }
 
-/// The hash of the pod's template. `None` for a pod that should have ended, as one on a lost node.
+/// The pod's label `pod-template-hash`. `None` for a pod that is past its deletion deadline, such as one on a lost
+/// node.
 fn template(pod: &Object<'_>) -> Option<String> {
     let PartialObjectMeta::<Pod> { metadata, .. } = serde_json::from_str(pod.json().get()).ok()?;
     let is_running = metadata.deletion_timestamp.is_none_or(|end| end.0 > Timestamp::now());

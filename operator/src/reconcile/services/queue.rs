@@ -1,8 +1,8 @@
-//! kube-runtime's `Controller`, fed by our informers.
+//! The work queue for Services: kube-runtime's `Controller`, fed by this project's informers.
 //!
-//! It merges requests, delays retries, and never reconciles a Service twice at the same time. It reconciles only what
-//! is in its store, but a Service may have to be created. So the store has a stub with the name of each Service for
-//! which work is pending, and no other objects.
+//! The controller deduplicates requests, delays retries, and never reconciles a Service twice at the same time. It
+//! reconciles only objects that are in its store, but a Service that must be created does not exist yet. So the store
+//! holds a stub with the name of each Service for which work is pending, and no real objects.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -17,12 +17,13 @@ use kube::runtime::{Controller, WatchStreamExt as _, reflector};
 
 use crate::core::service::owners::ServiceKey;
 
-/// Services that are reconciled at the same time.
+/// Max Services that are reconciled concurrently.
 const AT_ONCE: u16 = 32;
 
 type Stub = PartialObjectMeta<Service>;
 
-/// Unbounded, because the controller reads requests at once, also while it is busy.
+/// The sender of requests to reconcile a Service. The channel is unbounded, because the controller reads requests at
+/// once, even while it is busy.
 pub(super) struct Queue(UnboundedSender<Event<Stub>>);
 
 pub(super) struct Requests(UnboundedReceiver<Event<Stub>>);
@@ -43,7 +44,8 @@ impl Queue {
         let _has_stopped = self.0.unbounded_send(event);
     }
 
-    /// Never ends. Dropping the future aborts the running calls of `reconcile`.
+    /// Runs the controller, which calls `reconcile` for each requested Service. Never returns. Dropping the future
+    /// aborts the running calls of `reconcile`.
     pub(super) async fn run<F>(&self, requests: Requests, reconcile: impl Fn(ServiceKey) -> F)
     where
         F: Future<Output = Action> + Send + 'static,
@@ -63,7 +65,8 @@ impl Queue {
                 Ok((done, action)) if action == Action::await_change() => {
                     self.send(Event::Delete(stub(done.namespace, done.name)));
                 }
-                // A request came while the Service was reconciled, after which its stub was removed.
+                // A new request arrived during a reconciliation, at whose end the stub was removed. Adding the stub
+                // again keeps the request from being lost.
                 Err(Error::ObjectNotFound(again)) => self.send(Event::Apply(stub(again.namespace, again.name))),
                 // Neither the requests nor `reconcile` can fail.
                 Ok(_) | Err(_) => {}

@@ -1,4 +1,5 @@
-//! Reports about Services: lines in the log, and Events on the workloads.
+//! Reports what happens to the Services of Dapr-enabled workloads, as log lines and as Kubernetes Events on the
+//! workloads.
 
 use k8s_openapi::api::core::v1::ObjectReference;
 use runtime::events::{Events, Report, Severity};
@@ -10,12 +11,12 @@ use crate::core::service::{Workload, WorkloadKey};
 
 /// Consecutive failures after which an Event is written. One or two conflicts are normal.
 const REPORTED_FAILURE: u32 = 3;
-/// Consecutive writes after which an Event is written: another controller reverts them.
+/// Consecutive writes of a Service after which an Event says that another controller keeps reverting it.
 const REPORTED_WRITE: u32 = 8;
 
 pub(super) struct Reporter {
     events: Events,
-    /// Limits the messages of each namespace.
+    /// Rate-limits the log lines of each namespace.
     log: LogLimiter<String>,
 }
 
@@ -24,7 +25,7 @@ impl Reporter {
         Self { events, log: LogLimiter::strict() }
     }
 
-    /// The workload is enabled but can have no Service.
+    /// Reports a workload that has Dapr enabled but cannot get a Service.
     pub(super) fn refused(&self, refused: &Refused) {
         let (workload, problem) = (refused.key.to_string(), refused.problem.as_str());
         if let Some(left_out) = self.log.next(refused.key.namespace.clone()) {
@@ -43,7 +44,7 @@ impl Reporter {
         }
     }
 
-    /// `loser` has the same app id as the owner of the Service.
+    /// Reports that `loser` gets no Service, because `owner` has the same app id and owns the Service.
     pub(super) fn lost(&self, key: &ServiceKey, owner: &Workload, loser: &Workload) {
         let (owner_name, loser_name) = (owner.key.to_string(), loser.key.to_string());
         if let Some(left_out) = self.log.next(key.namespace.clone()) {
@@ -63,7 +64,8 @@ impl Reporter {
         self.event(&loser.key, &loser.uid, "DaprServiceHasAnotherOwner", note);
     }
 
-    /// The Service was reconciled, or that failed with `error`.
+    /// Reports the outcome of a reconciliation if it is notable: repeated failures, the recovery from them, or repeated
+    /// reverts by another controller. `error` is set if this reconciliation failed.
     pub(super) fn reconciled(
         &self,
         key: &ServiceKey,

@@ -1,4 +1,5 @@
-//! Reports of the watchdog: lines in the log, and Events on pods and their controllers.
+//! Reports what the watchdog does about pods that lack their sidecar, as log lines and as Kubernetes Events on the pods
+//! and their controllers.
 
 use std::collections::{HashMap, HashSet};
 use std::error::Error;
@@ -16,9 +17,9 @@ use crate::uninjected_pods::EVENT_REASON;
 
 pub(super) struct Reporter {
     pub(super) events: Events,
-    /// Limits the messages about pods of each namespace.
+    /// Rate-limits the log lines about the pods of each namespace.
     log: LogLimiter<String>,
-    /// What was last reported of each pod, by its UID.
+    /// The last reported reason for not evicting each pod, by the pod's UID.
     reported: HashMap<String, String>,
     /// Problems of the watchdog itself that were already logged.
     warned: HashSet<&'static str>,
@@ -29,7 +30,7 @@ impl Reporter {
         Self { events, log: LogLimiter::strict(), reported: HashMap::new(), warned: HashSet::new() }
     }
 
-    /// Forgets all pods but these.
+    /// Forgets the reported reasons of all pods that are not in `present`.
     pub(super) fn forget_others(&mut self, present: &[Candidate]) {
         let present: HashSet<&str> = present.iter().map(|candidate| candidate.uid.as_str()).collect();
         self.reported.retain(|uid, _| present.contains(uid.as_str()));
@@ -48,7 +49,8 @@ impl Reporter {
         }
     }
 
-    /// The pod has no sidecar and is not evicted. Reports that once while the reason stays.
+    /// Reports that a pod without its sidecar is not evicted, and why. The report is repeated only if the reason
+    /// changes.
     pub(super) fn left(&mut self, pod: &Pod, why: &str) {
         if self.reported.insert(pod.uid().unwrap_or_default(), why.into()).as_deref() != Some(why) {
             let (namespace, name) = (pod.namespace().unwrap_or_default(), pod.name_any());
@@ -61,7 +63,7 @@ impl Reporter {
         }
     }
 
-    /// The pod could not be evicted or labelled.
+    /// Logs that a pod could not be evicted or labelled.
     pub(super) fn failed(&self, candidate: &Candidate, error: &(dyn Error + 'static)) {
         let Candidate { namespace, name, .. } = candidate;
         if let Some(left_out) = self.log.next(namespace.clone()) {
