@@ -1,4 +1,5 @@
-//! Workloads and pods that ask for a sidecar.
+//! Read access to a workload or pod that asks for a sidecar with `dapr.io/enabled: "true"`: its app ID, its containers
+//! and its annotations.
 
 use serde_json::Value;
 
@@ -13,13 +14,15 @@ use crate::sidecar::workload::Workload;
 #[derive(Clone, Copy)]
 pub struct AppWorkload<'a> {
     pub object: &'a Object,
+    /// The pod template. For a Pod, this is the whole object.
     pub template: &'a Value,
-    /// Annotations of the Namespace.
+    /// Annotations of the Namespace, which are defaults for the annotations of its pods.
     defaults: &'a Value,
 }
 
 impl<'a> AppWorkload<'a> {
-    /// `None` for an object without pods that ask for a sidecar, and for a workload that another one created.
+    /// Returns `None` if the object has no pods that ask for a sidecar, or if a Deployment or CronJob created it and so
+    /// has the same template. `namespace` is the Namespace object, if it is known.
     pub fn of(object: &'a Object, namespace: Option<&'a Object>) -> Option<Self> {
         let workload = Workload::of(object.json(), "").filter(|workload| !workload.is_made_by_another())?;
         let template = object.json().pointer(workload.template)?;
@@ -28,7 +31,8 @@ impl<'a> AppWorkload<'a> {
         is_enabled.then_some(Self { object, template, defaults })
     }
 
-    /// Empty if it is the name of a pod that does not exist yet.
+    /// The app ID: the annotation `dapr.io/app-id`, or else the name of a Pod. Empty for a workload without the
+    /// annotation, because the names of its pods are not known yet.
     pub fn id(&self) -> &'a str {
         match text(&self.template["metadata"]["annotations"][APP_ID.key]) {
             "" if self.object.kind() == Kind::Pod => self.object.name(),
@@ -36,23 +40,24 @@ impl<'a> AppWorkload<'a> {
         }
     }
 
-    /// With the init containers.
+    /// All containers of the pod, including the init containers.
     pub fn containers(self) -> impl Iterator<Item = &'a Value> {
         let spec = &self.template["spec"];
         items(&spec["containers"]).iter().chain(items(&spec["initContainers"]))
     }
 
-    /// Only a pod that has passed the injector has one.
+    /// The container `daprd`. Templates normally lack it, because the injector adds it when a pod is created.
     pub fn sidecar(self) -> Option<&'a Value> {
         self.containers().find(|container| container["name"] == SIDECAR_NAME)
     }
 
-    /// The version with which the tag of the sidecar's image begins.
+    /// The sidecar's version as `[major, minor, patch]`, read from the tag of its image. `None` if there is no sidecar,
+    /// or if the tag does not begin with a version.
     pub fn sidecar_release(self) -> Option<[u32; 3]> {
         parse_release(text(&self.sidecar()?["image"]).split('@').next()?.rsplit_once(':')?.1)
     }
 
-    /// That of the pods, or else of the Namespace.
+    /// The value of an annotation in the pod template, or else its default from the Namespace. Null if neither has it.
     pub fn annotation(&self, annotation: &Annotation) -> &'a Value {
         self.template["metadata"]["annotations"].get(annotation.key).unwrap_or(&self.defaults[annotation.key])
     }

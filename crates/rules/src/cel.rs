@@ -1,30 +1,32 @@
-//! Finds the common mistakes in CEL expressions: wrong operators, words between operands, open brackets and quotes, and
-//! unknown variables.
+//! Finds common mistakes in CEL expressions: invalid operators, words such as `and` in place of an operator, unclosed
+//! brackets and quotes, and unknown variables.
 //!
-//! It is no parser, because one would add megabytes to each service. It misses mistakes, but refuses nothing valid.
+//! This is a token-level check and not a full parser, which would add megabytes to each service. It can miss mistakes,
+//! but never rejects a valid expression.
 
 use crate::sidecar::finding::quoted;
 
 const OPERATORS: [&str; 17] =
     ["==", "!=", "<=", ">=", "&&", "||", "<", ">", "+", "-", "*", "/", "%", "?", ":", ",", "."];
+/// Identifiers that CEL defines itself, and that are therefore not unknown variables.
 const BUILT_IN: [&str; 13] =
     ["true", "false", "null", "int", "uint", "double", "bool", "string", "bytes", "list", "map", "null_type", "google"];
-/// Their first argument declares a variable.
+/// CEL macros whose first argument declares a variable, such as `x` in `list.all(x, x > 0)`.
 const MACROS: [&str; 5] = ["all", "exists", "exists_one", "map", "filter"];
 
-/// Longer expressions are not checked, because a token of one byte takes sixteen.
+/// Longer expressions are not checked, to limit memory: each token takes 16 bytes, even if its text has only one.
 const MAX_BYTES: usize = 16 << 10;
 
 /// What is wrong with an expression.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Mistake<'a> {
-    /// It does not compile.
+    /// The expression does not compile. Contains a description of the problem.
     Syntax(String),
-    /// It compiles, and fails when it is evaluated.
+    /// The expression uses this unknown variable, so it compiles but fails when it is evaluated.
     Variable(&'a str),
 }
 
-/// Returns the first mistake. `variables` are those that daprd provides.
+/// Returns the first mistake in `expression`, if any is found. `variables` are the names that daprd provides to it.
 pub fn mistake<'a>(expression: &'a str, variables: &[&str]) -> Option<Mistake<'a>> {
     if expression.len() > MAX_BYTES {
         return None;
@@ -62,7 +64,7 @@ fn tokens(expression: &str) -> Result<Vec<&str>, String> {
     Ok(tokens)
 }
 
-/// The length of the string at the start of `text`, with its quotes.
+/// The length in bytes of the string literal at the start of `text`, including its quotes. `None` if it is not closed.
 fn string(text: &str, is_raw: bool) -> Option<usize> {
     let quote = &text.as_bytes()[..if text.starts_with("\"\"\"") || text.starts_with("'''") { 3 } else { 1 }];
     let mut at = quote.len();
@@ -75,7 +77,7 @@ fn string(text: &str, is_raw: bool) -> Option<usize> {
     None
 }
 
-/// Operands and operators must alternate, and brackets must match.
+/// Describes the first syntax error, if there is one. Operands and operators must alternate, and brackets must match.
 fn syntax(tokens: &[&str]) -> Option<String> {
     let (mut open, mut has_operand, mut last) = (Vec::new(), false, "");
     for &token in tokens {

@@ -1,4 +1,7 @@
-//! The checks, by kind. In each module `alone` reads one object, and `together` also looks up others.
+//! Runs the checks that apply to an object's kind, and has those that several kinds share: name, scopes and duplicates.
+//!
+//! The submodules follow one convention: `alone` has the checks that need only the object itself, and `together` has
+//! those that also look up other objects.
 
 pub mod component;
 mod configuration;
@@ -22,6 +25,7 @@ use crate::severity::Severity;
 use crate::sidecar::finding::quoted;
 use crate::usage::Usage;
 
+/// Runs the checks that need no other object.
 pub fn alone(report: &mut Report<'_>) {
     fields::alone(report);
     match report.object.kind() {
@@ -41,6 +45,7 @@ pub fn alone(report: &mut Report<'_>) {
     }
 }
 
+/// Runs all checks of the report's object: those that need no other object, and those that follow its references.
 pub fn together<'a>(report: &mut Report<'a>, namespace: &Namespace<'a>, index: &Index<'a>) {
     let object = report.object;
     if object.kind() == Kind::Configuration {
@@ -83,6 +88,7 @@ pub fn together<'a>(report: &mut Report<'a>, namespace: &Namespace<'a>, index: &
     }
 }
 
+/// Reports a Dapr resource that the files define a second time with different content.
 fn defined_twice(report: &mut Report<'_>, namespace: &Namespace<'_>) {
     let object = report.object;
     let earlier = namespace.contents.entry(object.kind(), object.name()).and_then(|entry| entry.earlier.last());
@@ -102,7 +108,8 @@ fn defined_twice(report: &mut Report<'_>, namespace: &Namespace<'_>) {
     }
 }
 
-/// `dapr run` takes any name, so it is an error only in a file that is surely meant for a cluster.
+/// Reports a resource in a file whose name Kubernetes would reject. `dapr run` accepts any name, so this is an error
+/// only if the file is certainly meant for a cluster, and otherwise has the severity `Info`.
 fn name(report: &mut Report<'_>, namespace: &Namespace<'_>) {
     let (object, name) = (report.object, report.object.name());
     let Some(folder) = object.folder().filter(|_| !name.is_empty() && !is_subdomain(name) && !is_placeholder(name))
@@ -118,6 +125,7 @@ fn name(report: &mut Report<'_>, namespace: &Namespace<'_>) {
     report.add(if is_for_cluster { draft } else { draft.severity(Severity::Info).effect(REFUSED_UNLESS_SELF_HOSTED) });
 }
 
+/// Reports `scopes` that name no known app, and resources in a namespace that has no apps at all.
 fn scopes(report: &mut Report<'_>, namespace: &Namespace<'_>) {
     let object = report.object;
     if object.kind().has_scopes() && namespace.apps.is_empty() && namespace.knows_all_apps() {

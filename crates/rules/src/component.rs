@@ -1,4 +1,4 @@
-//! Reads the type and the keys of a Component.
+//! Helpers that read a Component: its type, the entries of its `spec.metadata`, and the server addresses among them.
 
 use std::net::IpAddr;
 
@@ -9,17 +9,18 @@ use crate::json::{items, scalar, text};
 use crate::kind::Kind;
 use crate::object::Object;
 
-/// Ends of the keys that say where the server is.
+/// Lower-case suffixes of the keys whose value is the address of a server, such as `redisHost`.
 const ADDRESSES: [&str; 9] =
     ["host", "hosts", "url", "brokers", "address", "addr", "endpoint", "endpoints", "connectionstring"];
 
-/// The entry of `spec.metadata` with this name in any case, or null.
+/// The last entry of `spec.metadata` with this name, ignoring case, or null if there is none.
 pub fn setting<'a>(component: &'a Object, name: &str) -> &'a Value {
     let mut entries = items(&component.spec()["metadata"]).iter().rev();
     entries.find(|entry| text(&entry["name"]).eq_ignore_ascii_case(name)).unwrap_or(&Value::Null)
 }
 
-/// Whether the Component asks to keep the state of actors. Its type may be unfit for that.
+/// Whether the Component is a state store with `actorStateStore` set to true. This does not check that its type
+/// supports actors.
 pub fn is_actor_store(component: &Object) -> bool {
     type_of(component).starts_with("state.") && is_truthy(&scalar(&setting(component, "actorStateStore")["value"]))
 }
@@ -28,13 +29,14 @@ pub fn type_of(component: &Object) -> &str {
     text(&component.spec()["type"])
 }
 
-/// Whether a key of this name says where the server is.
+/// Whether a key of `spec.metadata` holds the address of a server, judging by the suffix of its name.
 pub fn is_address(name: &str) -> bool {
     let name = name.to_ascii_lowercase();
     ADDRESSES.iter().any(|end| name.ends_with(end))
 }
 
-/// The addresses of a middleware are also those to which it sends a browser.
+/// Whether this entry of `spec.metadata` is a server address that points at localhost. Always false for middleware,
+/// whose addresses include URLs to which it redirects a browser.
 pub fn has_loopback_address(component: &Object, entry: &Value) -> bool {
     is_address(text(&entry["name"]))
         && is_loopback(text(&entry["value"]))
@@ -48,7 +50,8 @@ fn is_loopback(value: &str) -> bool {
 }
 
 impl Object {
-    /// Whether it shows that it is meant for a developer's machine: by a local secret store or a loopback address.
+    /// Whether the object looks like a Component for a developer's machine, because it is a local secret store or has a
+    /// loopback address.
     pub fn looks_self_hosted(&self) -> bool {
         self.kind() == Kind::Component
             && (type_of(self).starts_with("secretstores.local.")

@@ -1,7 +1,7 @@
-//! Files may define an object several times: for each environment, or in each sample of a repository.
+//! Handles objects that several files define, such as once for each environment, or in each sample of a repository.
 //!
-//! Every copy is checked. The objects of one folder are judged together, in a view of the inventory that has the
-//! nearest copy of every other object.
+//! Every copy is checked. The objects of one folder are checked together, against a *view* of the inventory in which
+//! each object is represented by the copy that is nearest to that folder in the directory tree.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -10,17 +10,18 @@ use std::sync::Arc;
 use crate::inventory::{Entry, Inventory};
 use crate::object::Object;
 
-/// Limit of the objects in all views together.
+/// Max number of objects in all views together. Each view is a clone of the inventory, so this bounds the total work.
 const MAX_VIEWED: usize = 2_000_000;
 
-/// Objects that are judged in one view.
+/// A batch of objects from one folder, and the view of the inventory against which they are checked.
 pub struct Turn<'a> {
     pub objects: Vec<&'a Object>,
-    /// `None` past the limit.
+    /// `None` once `MAX_VIEWED` is reached. The objects then get only the checks that need no other object.
     pub view: Option<Inventory>,
 }
 
-/// The objects of files, by folder. A folder with several copies of an object has a turn for each.
+/// Groups the objects that come from files into batches, one for each folder. If a folder has several copies of an
+/// object, its second copy goes into a second batch, and so on.
 pub fn turns(inventory: &Inventory) -> impl Iterator<Item = Turn<'_>> {
     let mut turns = BTreeMap::<_, Vec<&Object>>::new();
     for entry in inventory.entries() {
@@ -42,7 +43,8 @@ pub fn turns(inventory: &Inventory) -> impl Iterator<Item = Turn<'_>> {
     })
 }
 
-/// The folder's own copy with the number `round`, or else the last of the nearest ones.
+/// Selects the copy that represents `entry` in the view for `folder`: the folder's own copy with the index `round`, or
+/// else the last of the copies whose folder shares the longest path prefix with it.
 fn nearest_copy(entry: &Entry, folder: &Path, round: usize) -> Entry {
     let closeness = |object: &Object| {
         let other = object.folder().unwrap_or(folder);

@@ -1,8 +1,9 @@
-//! Recognises the schedules that the binding `bindings.cron` accepts: those of jobs, in which the seconds are optional.
+//! Validates the `schedule` of a `bindings.cron` Component. The syntax is that of the scheduler's jobs, except that the
+//! field for seconds is optional.
 
 use schedule::{Schedule, ScheduleError};
 
-/// Returns why the schedule is invalid. The name of a time zone is not checked.
+/// Returns why the schedule is invalid, or `None` if it is valid. The name of a time zone is not checked.
 pub fn problem(text: &str) -> Option<String> {
     let has_zone = text.starts_with("TZ=") || text.starts_with("CRON_TZ=");
     let text = if has_zone { text.split_once(char::is_whitespace).unwrap_or_default().1.trim() } else { text };

@@ -1,11 +1,16 @@
-//! Why a pod of a user is left alone, and whom each reason stops. The operator and `kubectl dapr restart` share this.
+//! Decides when it is too risky to replace an app's pod. The operator's evictions and `kubectl dapr restart` share
+//! this.
+//!
+//! A [`Purpose`] is the reason to replace a pod, and a [`Hazard`] is a reason to leave it running. [`Hazard::stops`]
+//! says which hazard blocks which purpose.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
-/// The annotation with which a workload or a pod opts out.
+/// The annotation with which a workload or a pod opts out of being evicted or restarted.
 pub const SKIP: &str = "restart.dapr.io/skip";
 
-/// A mistyped value opts out too.
+/// Whether the object has the annotation [`SKIP`]. Any value but `false` opts out, so a typo does not remove the
+/// protection.
 pub fn opts_out(metadata: &ObjectMeta) -> bool {
     let value = metadata.annotations.as_ref().and_then(|all| all.get(SKIP));
     value.is_some_and(|value| !value.trim().eq_ignore_ascii_case("false"))
@@ -14,21 +19,21 @@ pub fn opts_out(metadata: &ObjectMeta) -> bool {
 /// Why a pod is to be replaced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Purpose {
-    /// It lacks its sidecar.
+    /// The operator's watchdog has found that the pod asks for a sidecar and has none.
     Watchdog,
-    /// Its sidecar has lost placement.
+    /// The sidecar is stranded: it has lost its connection to placement, and does not reconnect.
     Stranded,
-    /// The same, and it may run actors that other pods run too.
+    /// The sidecar is stranded and its actors have moved to other pods, so an actor may now run in two places.
     ActorsMoved,
-    /// Its sidecar lacks the current root.
+    /// The sidecar does not trust the current root certificate, and will lose its connections when the old root ends.
     OldRoot,
-    /// The same, shortly before it loses its connections.
+    /// The sidecar does not trust the current root certificate, and the old root is in its last days.
     EndingRoot,
-    /// `kubectl dapr restart` rolls its workload.
+    /// `kubectl dapr restart` does a rolling restart of the pod's workload.
     Restart,
 }
 
-/// What may make things worse than they are.
+/// A reason why replacing a pod could do more harm than good. The message of each variant is shown to the user.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages say it")]
 pub enum Hazard {
@@ -48,10 +53,10 @@ pub enum Hazard {
     NotInjected,
     #[error("a Job would lose its work")]
     Job,
-    /// With the kind of the controller.
+    /// The pod's controller cannot be read. Contains the controller's kind.
     #[error("its {0} cannot be read, so a replacement cannot be followed")]
     UnknownController(String),
-    /// With the kind of the owner.
+    /// Another object, such as an Argo Rollout, owns the workload. Contains the owner's kind.
     #[error("it belongs to a {0}, which decides about its pods")]
     Owned(String),
     #[error("new pods of its controller keep coming back with the same fault")]
@@ -79,7 +84,7 @@ pub enum Hazard {
 }
 
 impl Hazard {
-    /// The table in docs/restart.md.
+    /// Whether this hazard prevents replacing a pod for `purpose`. docs/restart.md shows the same rules as a table.
     pub fn stops(&self, purpose: Purpose) -> bool {
         use Purpose::{ActorsMoved, EndingRoot, OldRoot, Restart, Stranded, Watchdog};
         match self {

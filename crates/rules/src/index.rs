@@ -1,5 +1,7 @@
-//! What the rules across objects look up. It is built once, so that the work for an object does not grow with the
-//! number of others.
+//! Lookup tables for the checks that relate an object to others, such as the apps and Components of each namespace.
+//!
+//! The index is built once from an inventory, so that the cost of checking one object does not grow with the number of
+//! other objects.
 
 pub mod oldest_sidecars;
 pub mod policies;
@@ -27,22 +29,26 @@ pub struct Index<'a> {
     namespaces: BTreeMap<&'a str, Namespace<'a>>,
 }
 
-/// Sidecars get only the resources of their own namespace.
+/// The lookup tables for one namespace. Most references stay within it, because sidecars get only the resources of
+/// their own namespace.
 pub struct Namespace<'a> {
     pub name: &'a str,
     pub inventory: &'a Inventory,
     pub contents: &'a Contents,
-    /// Those of the cluster come first, so that a conflict is reported on the object of a file.
+    /// All objects of the namespace. Objects from the cluster come first, because a conflict is reported on the later
+    /// object, which should be the one in the user's file.
     pub objects: Vec<&'a Object>,
+    /// The apps of the namespace, by app ID.
     pub apps: BTreeMap<&'a str, App<'a>>,
-    /// Folders with the manifest of an app.
+    /// Folders that contain the manifest of a workload or pod with a sidecar.
     pub app_folders: BTreeSet<&'a Path>,
-    /// Pods of all apps that have a port.
+    /// Total number of pods of the apps that have a `dapr.io/app-port`.
     pub listening_pods: u64,
     pub has_pluggable_components: bool,
-    /// App IDs by the name of their Configuration.
+    /// For the name of each Configuration, the IDs of the apps that use it.
     pub users: BTreeMap<&'a str, BTreeSet<&'a str>>,
     pub components: BTreeMap<&'a str, Component<'a>>,
+    /// The Components that are actor state stores, of which each app may get only one.
     pub actor_stores: Claims<'a>,
     /// Subscriptions by pub/sub and topic.
     pub topics: BTreeMap<(&'a str, &'a str), Claims<'a>>,
@@ -52,35 +58,42 @@ pub struct Namespace<'a> {
 
 /// The workloads and pods with one app ID.
 pub struct App<'a> {
-    /// A workload, or if there is none a pod.
+    /// The workload that represents the app: the first one found, or the first pod if the app has no workload.
     pub first: AppWorkload<'a>,
-    /// One of its pods.
+    /// One of the app's pods, if any is known.
     pub pod: Option<AppWorkload<'a>>,
     pub has_port: bool,
+    /// Sum of `spec.replicas` over the app's workloads.
     wanted_pods: u64,
+    /// Number of the app's known pods that have neither succeeded nor failed.
     running_pods: u64,
 }
 
+/// A Component, with the facts that the checks of other objects need about it.
 pub struct Component<'a> {
     pub object: &'a Object,
     pub type_name: &'a str,
     scopes: BTreeSet<&'a str>,
-    /// An app of the namespace that is not in the scopes.
+    /// Any one app of the namespace that is not named in the Component's `scopes`.
     left_out: Option<&'a str>,
-    /// The secret store that it waits for.
+    /// Name of the secret store that must start before this Component, because it resolves the Component's secrets.
     pub needed_store: Option<&'a str>,
     pub topic_rights: TopicRights<'a>,
-    /// The key that gives all apps the same consumer group.
+    /// The key, `consumerGroup` or `consumerID`, that is set to a constant and so puts all apps into one consumer
+    /// group.
     pub fixed_consumer: Option<&'static str>,
 }
 
-/// Objects of which an app must get at most one. Each slot keeps its first object.
+/// Tracks objects of which each app may get at most one, such as actor state stores, in order to find conflicts. The
+/// first object that is in scope for an app claims that app.
 #[derive(Default)]
 pub struct Claims<'a> {
+    /// The first object that was added, whatever its scopes.
     first: Option<&'a Object>,
-    /// The first without scopes.
+    /// The first object without scopes, which claims all apps that are not claimed yet.
     pub for_all: Option<&'a Object>,
-    /// Only those that came before `for_all`.
+    /// For each app ID, the first object that names it in `scopes`. Objects that were added after `for_all` are left
+    /// out.
     pub by_app: BTreeMap<&'a str, &'a Object>,
 }
 
@@ -201,11 +214,13 @@ impl<'a> Namespace<'a> {
         AppWorkload::of(object, self.get(Kind::Namespace, self.name))
     }
 
+    /// Whether the inventory has all objects of this kind in the namespace, so that any other one does not exist.
     pub fn is_listed(&self, kind: Kind) -> bool {
         self.inventory.is_listed(kind, self.name)
     }
 
-    /// Whether all apps are known. Pods show those of unknown controllers, and workloads those without pods.
+    /// Whether all apps of the namespace are known. That needs both lists: pods reveal the apps of unknown controllers,
+    /// and workloads reveal the apps that have no pods.
     pub fn knows_all_apps(&self) -> bool {
         self.is_listed(Kind::Pod) && self.is_listed(Kind::Deployment)
     }
@@ -223,7 +238,7 @@ impl<'a> Namespace<'a> {
         }
     }
 
-    /// `None` if the app exists.
+    /// Describes an app that was not found, for a finding about a reference to it. `None` if the app exists.
     pub fn absent_app<'n>(&'n self, name: &'n str) -> Option<Absent<'n>> {
         (!self.apps.contains_key(name)).then(|| Absent {
             noun: APP,
@@ -236,17 +251,19 @@ impl<'a> Namespace<'a> {
 }
 
 impl App<'_> {
+    /// The number of the app's pods: the replicas that its workloads ask for, or the live pods if it has no workload.
     pub fn pods(&self) -> u64 {
         if self.first.object.kind() == Kind::Pod { self.running_pods } else { self.wanted_pods }
     }
 }
 
 impl<'a> Component<'a> {
+    /// Whether the Component is in scope for the app.
     pub fn reaches(&self, app: &str) -> bool {
         self.scopes.is_empty() || self.scopes.contains(app)
     }
 
-    /// An app that gets `user` but not this Component.
+    /// An app for which `user`, an object that refers to this Component, is in scope while the Component is not.
     pub fn misses(&self, user: &'a Object) -> Option<&'a str> {
         match user.scopes() {
             [] => self.left_out.filter(|_| !self.scopes.is_empty()),
@@ -266,12 +283,12 @@ impl<'a> Claims<'a> {
         }
     }
 
-    /// The first object that reaches the app.
+    /// The first object that is in scope for the app.
     pub fn of(&self, app: &str) -> Option<&'a Object> {
         self.by_app.get(app).copied().or(self.for_all)
     }
 
-    /// An earlier object that reaches an app of `object`.
+    /// An earlier object that conflicts with `object`, because both are in scope for the same app.
     pub fn rival(&self, object: &Object) -> Option<&'a Object> {
         let is_other = |other: &&Object| !std::ptr::eq(*other, object);
         match object.scopes() {

@@ -1,4 +1,4 @@
-//! The objects that are known, and what is known to be absent.
+//! The set of objects that are analyzed together, and the knowledge of which other objects certainly do not exist.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -11,50 +11,56 @@ use crate::kind::Kind;
 use crate::object::Object;
 use crate::secret_references::kubernetes_references;
 
-/// Objects of files, of a cluster, or of both. An object that it lacks may exist, unless its kind is marked as listed
-/// or the object as absent.
+/// Objects from files, from a cluster, or from both. An object that is not in the inventory may still exist, unless its
+/// kind is marked as completely listed, or the object itself is marked as absent.
 #[derive(Debug, Clone, Default)]
 pub struct Inventory {
     namespaces: BTreeMap<String, Contents>,
-    /// Kinds that are listed in all namespaces.
+    /// Kinds whose objects were all added, in every namespace.
     listed: BTreeSet<Kind>,
     control_plane_namespace: Option<String>,
     pub(crate) always_checks_scopes: bool,
-    /// The folder whose objects are applied together. Those of other folders may be alternatives to them.
+    /// Set in a view for one folder (see the module `copies`): the folder whose objects are being checked. Objects in
+    /// other folders may be alternatives to them, such as for another environment.
     focus: Option<PathBuf>,
 }
 
 /// What is known about one namespace.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Contents {
-    /// By kind and name.
+    /// The objects, by kind and name.
     pub objects: BTreeMap<Kind, BTreeMap<String, Entry>>,
+    /// Kinds whose objects in this namespace were all added.
     listed: BTreeSet<Kind>,
+    /// Names of objects that are known not to exist, by kind.
     absent: BTreeMap<Kind, BTreeSet<String>>,
+    /// Names of objects that were not added but may exist even if their kind is listed, by kind.
     possible: BTreeMap<Kind, BTreeSet<String>>,
-    /// By app ID.
+    /// The actor types that sidecars have reported, by app ID.
     pub actor_types: BTreeMap<String, Vec<String>>,
 }
 
+/// All definitions of the object with one kind, namespace and name.
 #[derive(Debug, Clone)]
 pub(crate) struct Entry {
+    /// The definition that counts: the one in the last file, or the cluster's if no file has one.
     pub object: Arc<Object>,
-    /// The objects with the same name in earlier files.
+    /// The definitions that were read from files before `object`.
     pub earlier: Vec<Arc<Object>>,
-    /// The cluster's, if `object` is of a file.
+    /// The version in the cluster, if `object` comes from a file and hides it.
     pub stored: Option<Arc<Object>>,
 }
 
 impl Entry {
-    /// In the order in which they were added.
+    /// The earlier definitions and then `object`, in the order in which they were added.
     pub fn copies(&self) -> impl Iterator<Item = &Arc<Object>> {
         self.earlier.iter().chain([&self.object])
     }
 }
 
 impl Inventory {
-    /// Adds an object. An object of a file hides the cluster's with the same name; those of earlier files are still
-    /// checked.
+    /// Adds an object. An object from a file hides the cluster's object with the same name. If several files define it,
+    /// the last definition counts, but the earlier ones are still checked.
     pub fn add(&mut self, object: impl Into<Arc<Object>>) {
         let object = object.into();
         let of_kind = self.contents(object.namespace()).objects.entry(object.kind()).or_default();
@@ -78,7 +84,8 @@ impl Inventory {
         }
     }
 
-    /// Declares that all objects of the kind were added: those of one namespace, or with `None` those of all.
+    /// Declares that all objects of the kind were added, in one namespace or, with `None`, in all. A reference to any
+    /// other object of that kind is then certainly broken.
     pub fn mark_listed(&mut self, kind: Kind, namespace: Option<&str>) {
         match namespace {
             Some(namespace) => self.contents(namespace).listed.insert(kind),
@@ -96,7 +103,8 @@ impl Inventory {
         self.contents(object.namespace()).possible.entry(object.kind()).or_default().insert(object.name().to_owned());
     }
 
-    /// Adds the actor types that an app's sidecars report. Placement does not know those of an app without a store.
+    /// Adds the actor types that an app's sidecars report. They must come from the sidecars, because placement does not
+    /// learn the types of an app without an actor state store.
     pub fn add_actor_types(&mut self, namespace: &str, app_id: &str, types: Vec<String>) {
         self.contents(namespace).actor_types.entry(app_id.to_owned()).or_default().extend(types);
     }
@@ -106,7 +114,8 @@ impl Inventory {
         self.control_plane_namespace = Some(namespace.to_owned());
     }
 
-    /// Reports scopes that name no app also in a namespace without apps, whose resources otherwise get only a note.
+    /// Makes the checks report unknown apps in `scopes` even in a namespace without any app. By default, a resource in
+    /// such a namespace gets only one finding of severity `Info`.
     pub fn always_check_scopes(&mut self) {
         self.always_checks_scopes = true;
     }
@@ -138,7 +147,8 @@ impl Inventory {
         self.entries().flat_map(Entry::copies).map(|object| &**object)
     }
 
-    /// `None` does not mean that it is absent. Of a file's object and the cluster's, this is the file's.
+    /// Looks up an object. If both a file and the cluster have it, this is the file's version. `None` means only that
+    /// it is not in the inventory; it may still exist.
     pub fn get(&self, kind: Kind, namespace: &str, name: &str) -> Option<&Object> {
         self.namespaces.get(namespace)?.entry(kind, name).map(|entry| &*entry.object)
     }
@@ -147,7 +157,8 @@ impl Inventory {
         self.namespaces.values().flat_map(|contents| contents.objects.values()).flat_map(BTreeMap::values)
     }
 
-    /// The same inventory, with `choose` applied to each entry that has several copies.
+    /// A clone of the inventory for checking the folder `focus`. `choose` selects the copy that counts for each object
+    /// that files define several times.
     pub(crate) fn view(&self, focus: Option<&Path>, choose: impl Fn(&Entry) -> Entry) -> Self {
         let mut view = Self { focus: focus.map(Path::to_owned), ..self.clone() };
         let kinds = view.namespaces.values_mut().flat_map(|contents| contents.objects.values_mut());
@@ -157,7 +168,8 @@ impl Inventory {
         view
     }
 
-    /// Whether the object may be an alternative to those that are judged. It then conflicts with none of them.
+    /// Whether the object comes from another folder than the one being checked. It may then be an alternative to that
+    /// folder's objects, and so is not reported as conflicting with them.
     pub(crate) fn is_aside(&self, object: &Object) -> bool {
         self.focus.as_deref().is_some_and(|focus| object.folder().is_some_and(|folder| folder != focus))
     }

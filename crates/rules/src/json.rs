@@ -1,4 +1,5 @@
-//! Reads JSON of any form: a value of the wrong type counts as empty. The check of fields reports it.
+//! Lenient accessors for JSON of any shape. A value of the wrong type reads as an empty string, list or map, so most
+//! checks need no error handling. The schema check in `checks::fields` reports the wrong type.
 
 use std::borrow::Cow;
 
@@ -8,7 +9,7 @@ pub fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
 }
 
-/// A text, number or boolean as daprd passes it to a component.
+/// A string, number or boolean converted to a string, as daprd passes it to a component. Empty for any other value.
 pub fn scalar(value: &Value) -> Cow<'_, str> {
     match value {
         Value::Bool(_) | Value::Number(_) => value.to_string().into(),
@@ -24,7 +25,7 @@ pub fn entries(value: &Value) -> impl Iterator<Item = (&str, &Value)> {
     value.as_object().into_iter().flatten().map(|(key, value)| (key.as_str(), value))
 }
 
-/// The type of a value, for messages that must not show the value.
+/// The JSON type of a value in words, for messages that must not show the value itself.
 pub fn type_name(value: &Value) -> &'static str {
     match value {
         Value::Null => "null",

@@ -1,4 +1,4 @@
-//! The kinds of objects that rules read.
+//! The kinds of objects that the rules read, both Dapr's and Kubernetes' own, each with its API version and plural.
 
 /// Declares [`Kind`] and [`DaprKind`] from the name, preferred version and plural of each kind.
 macro_rules! kinds {
@@ -23,13 +23,15 @@ macro_rules! kinds {
             $($dapr,)*
         }
 
+        /// Kind, name, API version and plural, in the order of the variants of `Kind`. Dapr's kinds come first.
         const TABLE: &[(Kind, &str, &str, &str)] = &[
             $((Kind::$dapr, $dapr_name, concat!("dapr.io/", $version), $dapr_plural),)*
             $((Kind::$kind, stringify!($kind), $api_version, $plural),)*
         ];
 
         impl Kind {
-            /// The kinds to list in a cluster. Secrets are read one by one.
+            /// The kinds that an analysis lists in a cluster. Secrets are not among them, because they are read one by
+            /// one.
             pub const LISTED: &[Self] = &[
                 $(Self::$dapr,)*
                 Self::Deployment,
@@ -44,10 +46,10 @@ macro_rules! kinds {
         }
 
         impl DaprKind {
-            /// All of them, by [`DaprKind::index`].
+            /// All of Dapr's kinds, in the order of [`DaprKind::index`].
             pub const ALL: [Self; [$($dapr_name),*].len()] = [$(Self::$dapr),*];
 
-            /// The version in which to read it, without the group.
+            /// The version in which to request this kind from the API server, without the group, such as `v1alpha1`.
             pub const fn version(self) -> &'static str {
                 [$($version),*][self.index()]
             }
@@ -83,27 +85,27 @@ kinds! {
 pub(crate) const DAPR_GROUP: &str = "dapr.io";
 
 impl DaprKind {
-    /// Its place in [`DaprKind::ALL`].
+    /// The position of this kind in [`DaprKind::ALL`].
     pub const fn index(self) -> usize {
         self as usize
     }
 
-    /// The same kind among all kinds.
+    /// Converts to the corresponding variant of [`Kind`].
     pub const fn kind(self) -> Kind {
         TABLE[self.index()].0
     }
 
-    /// The value of `kind`.
+    /// The value of the field `kind` in an object, such as `HTTPEndpoint`.
     pub const fn name(self) -> &'static str {
         TABLE[self.index()].1
     }
 
-    /// The value of `apiVersion` in which to read it.
+    /// The `apiVersion` in which to request this kind, such as `dapr.io/v1alpha1`.
     pub const fn api_version(self) -> &'static str {
         TABLE[self.index()].2
     }
 
-    /// Its name in the paths of the API server.
+    /// The resource name in the API server's URLs, such as `components`.
     pub const fn plural(self) -> &'static str {
         TABLE[self.index()].3
     }
@@ -115,39 +117,41 @@ impl Kind {
         TABLE.iter().map(|(kind, ..)| *kind)
     }
 
-    /// Any version of the kind's group will do.
+    /// The kind of an object with this `apiVersion` and `kind`, or [`Kind::Other`]. Only the group in `api_version`
+    /// must match; the version is ignored.
     pub fn of(api_version: &str, name: &str) -> Self {
         let is_it = |kind: &Self| kind.name() == name && group(kind.api_version()) == group(api_version);
         Self::all().find(is_it).unwrap_or(Self::Other)
     }
 
-    /// The value of `kind`.
+    /// The value of the field `kind` in an object, such as `Deployment`. Empty for [`Kind::Other`].
     pub fn name(self) -> &'static str {
         TABLE.get(self as usize).map_or("", |row| row.1)
     }
 
-    /// The value of `apiVersion` in which to read it.
+    /// The `apiVersion` in which to request this kind, such as `apps/v1`. Empty for [`Kind::Other`].
     pub fn api_version(self) -> &'static str {
         TABLE.get(self as usize).map_or("", |row| row.2)
     }
 
-    /// Its name in the paths of the API server.
+    /// The resource name in the API server's URLs, such as `deployments`. Empty for [`Kind::Other`].
     pub fn plural(self) -> &'static str {
         TABLE.get(self as usize).map_or("", |row| row.3)
     }
 
-    /// Whether it is one of Dapr's resources.
+    /// Whether this kind belongs to the API group `dapr.io`.
     pub fn is_dapr(self) -> bool {
         group(self.api_version()) == DAPR_GROUP
     }
 
-    /// Whether its `scopes` select the apps that get it.
+    /// Whether objects of this kind have a field `scopes`, which lists the apps whose sidecars load them.
     pub fn has_scopes(self) -> bool {
         self.is_dapr() && self != Self::Configuration
     }
 }
 
-/// Empty for the core group.
+/// The API group in an `apiVersion`; empty for the core group. `dapr.io` without a version still counts as Dapr's
+/// group.
 pub(crate) fn group(api_version: &str) -> &str {
     match api_version.split_once('/') {
         Some((group, _)) => group,

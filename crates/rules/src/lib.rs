@@ -1,8 +1,8 @@
 //! Finds mistakes in Dapr's resources and in the workloads that use them. It does no I/O.
 //!
-//! [`check`] judges one [`Object`] alone, as a webhook can. [`analyze`] also follows references between the objects of
-//! an [`Inventory`]. An object counts as missing only if the inventory knows that it is absent, so a partial view
-//! causes no false alarm. docs/rules.md describes each [`Rule`].
+//! [`check`] examines one [`Object`] in isolation, as an admission webhook must. [`analyze`] also follows references
+//! between the objects of an [`Inventory`]. An object counts as missing only if the inventory knows that it is absent,
+//! so a partial view causes no false alarm. docs/rules.md describes each [`Rule`].
 //!
 //! ```
 //! let component = serde_json::json!({
@@ -58,7 +58,7 @@ use index::Index;
 use report::Report;
 pub use severity::Severity;
 
-/// Returns the findings that need no other object, the worst first.
+/// Runs the checks that need no other object, and returns their findings, the most severe first.
 pub fn check(object: &Object) -> Vec<Finding> {
     let mut report = Report::new(object);
     checks::alone(&mut report);
@@ -67,7 +67,8 @@ pub fn check(object: &Object) -> Vec<Finding> {
     findings
 }
 
-/// Returns the findings of all objects: first those of the cluster by namespace, then those of files by line.
+/// Runs all checks on all objects. Findings about the cluster's objects come first, by namespace, and then those about
+/// files, by file and line.
 pub fn analyze(inventory: &Inventory) -> Vec<Finding> {
     let mut findings = Vec::new();
     analyze_each(inventory, |_| true, |_, found| findings.extend(found));
@@ -75,7 +76,8 @@ pub fn analyze(inventory: &Inventory) -> Vec<Finding> {
     findings
 }
 
-/// Like [`analyze`] for the objects of some kinds. Only the findings of one object are in memory at a time.
+/// Like [`analyze`], but checks only the kinds that `is_wanted` selects, and calls `take` with each object and its
+/// findings. Only the findings of one object are in memory at a time.
 pub fn analyze_each(
     inventory: &Inventory,
     is_wanted: impl Fn(Kind) -> bool,
@@ -98,6 +100,7 @@ pub fn analyze_each(
     }
 }
 
+/// Indexes the inventory, runs all checks on each object that `is_due` selects, and passes the findings to `take`.
 fn judge(inventory: &Inventory, is_due: impl Fn(&Object) -> bool, mut take: impl FnMut(&Object, Vec<Finding>)) {
     let index = Index::new(inventory);
     for namespace in index.namespaces() {

@@ -1,23 +1,26 @@
-//! Finds the name that a misspelt one was meant to be.
+//! Suggests the known name that a misspelt one was probably meant to be, by edit distance.
 
 use std::borrow::Borrow;
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Included, Unbounded};
 
-/// Among many names only this many on each side in the alphabet are compared, so that the work stays linear.
+/// Number of keys on each side of a name, in alphabetical order, that `neighbours` returns. Comparing only these keeps
+/// the total work linear in the number of names.
 const NEIGHBOURS: usize = 40;
-/// Longer names are not compared.
+/// Max length of a name, in bytes, for which a suggestion is sought.
 const MAX_LENGTH: usize = 100;
-/// Steps that each comparison needs for its memory.
+/// Fixed cost of computing one edit distance, in steps of the budget. It accounts for the memory allocations.
 const ALLOCATIONS: usize = 100;
 
-/// Returns the most similar of `known`, if it differs only by case or by a slip of the pen. Names with other digits are
-/// other names: `orders-v1` is no misspelling of `orders-v2`.
+/// Returns the most similar of the `known` names, if it differs from `name` only in case or by a few typos: none below
+/// 4 bytes, one up to 8, and otherwise two. The digits must be equal, so `orders-v1` is not a misspelling of
+/// `orders-v2`.
 pub fn nearest<'a>(name: &str, known: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     nearest_paid(name, known, |_| true)
 }
 
-/// Ends the search when `pay` refuses the steps of the next comparison.
+/// Like `nearest`, but calls `pay` with the cost of each comparison in steps, and ends the search when it returns
+/// false.
 pub fn nearest_paid<'a>(
     name: &str,
     known: impl IntoIterator<Item = &'a str>,
@@ -39,7 +42,8 @@ pub fn nearest_paid<'a>(
     measured.filter(|(distance, other)| *distance <= typos && *other != name).min().map(|(_, other)| other)
 }
 
-/// The keys of a map of any size among which a similar name is sought.
+/// The keys of `known` that sort closest to `name`. They are a bounded set of candidates for a suggestion, however
+/// large the map is.
 pub fn neighbours<'a, K: Borrow<str> + Ord, V>(
     name: &str,
     known: &'a BTreeMap<K, V>,

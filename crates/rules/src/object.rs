@@ -1,4 +1,4 @@
-//! An object as JSON, and where it stands in its file.
+//! The input of the checks: a Kubernetes object as JSON, with its positions in the file that it came from, if any.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use crate::sidecar::finding::quoted;
 use crate::sidecar::workload::Workload;
 use crate::usage::{Usage, read_as_daprd};
 
-/// An object that rules read. Of a Secret it holds only the names of the keys.
+/// An object that the rules check or look up. For a Secret, it holds only the names of the keys, and no values.
 #[derive(Debug, Clone)]
 pub struct Object {
     kind: Kind,
@@ -23,31 +23,33 @@ pub struct Object {
     usage: Usage,
 }
 
-/// Only objects of files have one, and it gives their findings a line.
+/// The file from which an object was read. It lets findings name a line and a column.
 #[derive(Debug, Clone)]
 pub struct Origin {
-    /// The path, as the user gave it.
+    /// Path of the file, as the user gave it.
     pub file: Arc<str>,
-    /// Those of the object and its fields.
+    /// Where the object and each of its fields begin in the file.
     pub positions: Positions,
 }
 
 /// The positions of a JSON value and of everything in it. An entry of a map has the position of its key.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Positions {
-    /// From 1.
+    /// Line number, starting at 1.
     pub line: u32,
-    /// From 1, in characters.
+    /// Column in characters, starting at 1.
     pub column: u32,
-    /// In the order of the map's entries or the list's items.
+    /// The positions of the map's entries or the list's items, in their order.
     pub children: Vec<Positions>,
 }
 
 impl Object {
-    /// Returns `None` for objects that no rule reads. `default_namespace` applies if the object names none.
+    /// Wraps the JSON of a manifest, or returns `None` if no rule reads objects of its kind. `default_namespace`
+    /// applies if the object names no namespace.
     pub fn new(json: Value, default_namespace: &str) -> Option<Self> {
         let api_version = text(&json["apiVersion"]);
-        // A mistake in `apiVersion` must not hide one of Dapr's resources.
+        // Recognize a Dapr resource even if its `apiVersion` is misspelt, so that the mistake is reported instead of
+        // the object being skipped.
         let is_meant = json["spec"].is_object()
             && (!api_version.contains('/') || nearest(group(api_version), [DAPR_GROUP]).is_some());
         let meant = Some(Kind::of(DAPR_GROUP, text(&json["kind"]))).filter(|kind| is_meant && kind.is_dapr());
@@ -62,7 +64,7 @@ impl Object {
         Some(Self { kind, namespace, json, origin: None, usage: Usage::Applied })
     }
 
-    /// The same for an object that comes from an API server.
+    /// Like [`Self::new`], for an object that was read from an API server. It gets [`Usage::Accepted`].
     pub fn accepted(json: Value, default_namespace: &str) -> Option<Self> {
         Some(Self::new(json, default_namespace)?.with_usage(Usage::Accepted))
     }
@@ -73,37 +75,40 @@ impl Object {
         Self { origin: Some(origin), ..self }
     }
 
-    /// Says how the object of a file reaches daprd.
+    /// Sets how the object reaches daprd. For [`Usage::SelfHosted`], this also normalizes the JSON to what daprd would
+    /// read from the file.
     #[must_use]
     pub fn with_usage(mut self, usage: Usage) -> Self {
         if let Some(schema) = schema::of(&self.json).filter(|_| usage == Usage::SelfHosted) {
-            // daprd reads a Configuration with another parser than the other kinds.
+            // daprd parses a Configuration with a case-sensitive parser, and the other kinds with one that ignores the
+            // case of field names.
             read_as_daprd(&mut self.json, schema, self.kind != Kind::Configuration);
         }
         Self { usage, ..self }
     }
 
-    /// Its kind, whatever the version.
+    /// The object's kind, regardless of its API version.
     pub fn kind(&self) -> Kind {
         self.kind
     }
 
-    /// A Namespace is in itself.
+    /// The object's namespace. For a Namespace object, this is its own name.
     pub fn namespace(&self) -> &str {
         &self.namespace
     }
 
-    /// Empty if the API server generates it.
+    /// The object's name. Empty if the API server is to generate it from `generateName`.
     pub fn name(&self) -> &str {
         text(&self.json["metadata"]["name"])
     }
 
-    /// As it was given, except for a Secret and for [`Usage::SelfHosted`].
+    /// The object's JSON as it was given, except that a Secret has lost its values, and that an object with
+    /// [`Usage::SelfHosted`] is normalized.
     pub fn json(&self) -> &Value {
         &self.json
     }
 
-    /// `None` for an object of the cluster.
+    /// The file that the object came from. `None` if it was not read from a file.
     pub fn origin(&self) -> Option<&Origin> {
         self.origin.as_ref()
     }
@@ -112,7 +117,7 @@ impl Object {
         self.usage
     }
 
-    /// That of its file.
+    /// The folder of the object's file. `None` if it was not read from a file.
     pub(crate) fn folder(&self) -> Option<&Path> {
         Path::new(&*self.origin.as_ref()?.file).parent()
     }
@@ -125,7 +130,8 @@ impl Object {
         &self.json["metadata"]["annotations"][key]
     }
 
-    /// A Subscription may have them in its `spec`.
+    /// The app IDs in the top-level `scopes`, or in the short form `spec.scopes` of a Subscription. Empty means all
+    /// apps, or that the kind has no scopes.
     pub(crate) fn scopes(&self) -> &[Value] {
         match items(&self.json["scopes"]) {
             [] if self.kind == Kind::Subscription => items(&self.spec()["scopes"]),
@@ -134,13 +140,14 @@ impl Object {
         }
     }
 
-    /// Such as `Component "orders"`.
+    /// The kind and the quoted name for use in messages, such as `Component "orders"`.
     pub(crate) fn title(&self) -> String {
         format!("{} {}", text(&self.json["kind"]), quoted(self.name()))
     }
 }
 
-/// Annotations are dropped too, because `kubectl apply` copies the values into one.
+/// Reduces a Secret to its name and the names of its keys. Annotations are dropped too, because `kubectl apply` copies
+/// the values into one of them.
 fn without_values(secret: &Value) -> Value {
     let keys = entries(&secret["data"]).chain(entries(&secret["stringData"]));
     let keys: Map<String, Value> = keys.map(|(key, _)| (key.to_owned(), Value::Null)).collect();

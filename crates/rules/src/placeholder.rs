@@ -1,7 +1,9 @@
-//! Recognises text that a person or a script replaces before the file is used.
+//! Recognizes placeholders such as `${HOST}` or `your-password`, which a person or a script replaces before a manifest
+//! is applied. The checks do not report them as invalid values.
 
-/// What stands around the name of a variable.
+/// Opening and closing delimiters of a variable in common template syntaxes.
 const BRACKETS: [(&str, &str); 6] = [("${", "}"), ("$(", ")"), ("{{", "}}"), ("#{", "}"), ("<", ">"), ("__", "__")];
+/// Prefixes of values that ask the reader to fill something in, such as `your-password` or `replace-me`.
 const REQUESTS: [&str; 4] = ["your-", "your_", "your ", "replace"];
 
 pub fn is_placeholder(text: &str) -> bool {

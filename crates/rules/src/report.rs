@@ -1,6 +1,7 @@
 //! Collects the findings of one object.
 //!
-//! A check points at a field by a reference to its value. Path and position are looked up only when there is a finding.
+//! A check identifies a field by passing a reference to its JSON value, which is later found in the object by its
+//! memory address. So a field's path and position are computed only when there is a finding.
 
 use std::fmt::Write;
 use std::rc::Rc;
@@ -17,18 +18,20 @@ use crate::severity::Severity;
 use crate::sidecar::finding::{cut, quoted, shortened};
 use crate::usage::Usage;
 
-/// Annotation of an object with the codes or reasons of rules that do not apply to it, separated by commas.
+/// The annotation that suppresses rules for one object. Its value lists their codes or reasons, separated by commas,
+/// such as `DAPR1003` or `UnknownType`.
 pub const SUPPRESS_ANNOTATION: &str = "analyze.dapr.io/suppress";
-/// Limit of findings about one object.
+/// Max number of findings about one object.
 pub const MAX_FINDINGS: usize = 100;
 /// The [`Absent::noun`] of an app.
 pub(crate) const APP: &str = "app";
-/// Limit of characters in each text of a finding.
+/// Max number of characters in each text of a finding. Longer texts are truncated.
 const MAX_TEXT: usize = 500;
-/// Each finding has a copy of the object's apps. The report is full when these have so many bytes.
+/// Max total size, in bytes, of the app IDs in a report's findings. Each finding has its own copy of the object's apps,
+/// so long `scopes` can fill the report before `MAX_FINDINGS` does.
 const MAX_APP_BYTES: usize = 256 << 10;
 
-/// The words in a value of [`SUPPRESS_ANNOTATION`].
+/// Splits a value of [`SUPPRESS_ANNOTATION`] into the codes and reasons that it lists.
 pub fn suppressed(annotation: &str) -> impl Iterator<Item = &str> {
     annotation
         .split(|c: char| c == ',' || c.is_whitespace())
@@ -36,18 +39,21 @@ pub fn suppressed(annotation: &str) -> impl Iterator<Item = &str> {
         .take(2 * crate::rule::ALL.len())
 }
 
+/// The findings about one object so far.
 pub(crate) struct Report<'a> {
     pub object: &'a Object,
-    /// For [`Finding::apps`].
+    /// IDs of the affected apps. They are copied into [`Finding::apps`] of each new finding.
     pub apps: Vec<&'a str>,
-    /// Shared with the loops that add findings.
+    /// The work that remains for this object. It is in an `Rc`, so that a loop can charge it while adding findings.
     pub budget: Rc<Budget>,
+    /// Total size of the app IDs that were copied into findings.
     app_bytes: usize,
     suppressed: Vec<&'static Rule>,
     findings: Vec<Finding>,
 }
 
-/// A finding before it is placed. Severity, effect and fix are those of the rule unless they are replaced.
+/// A finding that is not in a report yet, and so has no path or position. Severity, effect and fix default to those of
+/// the rule, and the builder methods override them.
 #[must_use]
 pub(crate) struct Draft<'v> {
     rule: &'static Rule,
@@ -58,26 +64,27 @@ pub(crate) struct Draft<'v> {
     fix: String,
 }
 
-/// The target of a reference was not found.
+/// Describes an object or app that a reference names, but that is not in the inventory.
 pub(crate) struct Absent<'a> {
-    /// Such as `Secret`.
+    /// What messages call the target: a kind such as `Secret`, or `app`.
     pub noun: &'a str,
     pub name: &'a str,
     pub namespace: &'a str,
-    /// Whether the target cannot exist outside of the inventory.
+    /// Whether the target certainly does not exist. If false, it may exist in a cluster that was not fully read.
     pub is_certain: bool,
-    /// Names among which a similar one is sought.
+    /// Existing names, which are the candidates for a spelling suggestion.
     pub known: Box<dyn Iterator<Item = &'a str> + 'a>,
 }
 
 impl Rule {
-    /// `at` is a value within the object.
+    /// Starts a finding of this rule. `at` must be a reference into the checked object's JSON, not into a copy.
     pub(crate) fn at<'v>(&'static self, at: &'v Value, problem: impl Into<String>) -> Draft<'v> {
         let (effect, fix) = (self.effect.into(), self.fix.into());
         Draft { rule: self, at, severity: self.severity, problem: problem.into(), effect, fix }
     }
 
-    /// For a reference whose problem is described later, as by [`Report::add_absent`].
+    /// Starts a finding about the reference in the field `at`, without a problem text. [`Report::add_absent`] or the
+    /// caller supplies that later.
     pub(crate) fn reference<'v>(&'static self, at: &'v Value) -> Draft<'v> {
         self.at(at, "")
     }
@@ -108,7 +115,7 @@ impl<'v> Draft<'v> {
         Self { fix: fix.into(), ..self }
     }
 
-    /// Replaces the fix if a similar name is known.
+    /// If there is a suggestion, replaces the fix with the advice to write that name.
     pub fn nearest(self, nearest: Option<&str>) -> Self {
         match nearest {
             Some(name) => self.fix(format!("write {}", quoted(name))),
@@ -134,13 +141,14 @@ impl<'a> Report<'a> {
         self.findings.len() >= MAX_FINDINGS || self.app_bytes >= MAX_APP_BYTES
     }
 
-    /// A full report still takes the worst finding of each rule, so that many of one rule hide no other.
+    /// Whether a finding would be added. Suppressed rules never are. A full report still accepts a rule that it lacks,
+    /// or a higher severity of one that it has, so that many findings of one rule cannot hide the others.
     fn takes(&self, rule: &Rule, severity: Severity) -> bool {
         let adds_nothing = self.is_full() && repeats(&self.findings, rule, severity);
         !adds_nothing && !self.suppressed.contains(&rule)
     }
 
-    /// Removes the last finding whose rule has an earlier one that is as bad.
+    /// Removes the last finding that is redundant, because an earlier one has the same rule and at least its severity.
     fn make_room(&mut self) {
         let mut numbered = self.findings.iter().enumerate();
         if let Some(at) = numbered.rposition(|(at, found)| repeats(&self.findings[..at], found.rule, found.severity)) {
@@ -152,7 +160,8 @@ impl<'a> Report<'a> {
         self.add_within(self.object.json(), draft);
     }
 
-    /// `root` is the object, or another form of it that has no positions.
+    /// Adds a finding whose field is inside `root`. That is the object's JSON, or another version of it such as the
+    /// last applied manifest, whose fields have no positions in a file.
     pub fn add_within(&mut self, root: &Value, draft: Draft<'_>) {
         let Draft { rule, at, severity, problem, effect, fix } = draft;
         let judged = self.object.usage().judge(rule, severity, effect);
@@ -187,10 +196,10 @@ impl<'a> Report<'a> {
         });
     }
 
-    /// Reports a reference without a target. If the target may exist elsewhere, only the author of a file is told: by
-    /// a warning if the files have a similar name, and otherwise by a note.
+    /// Reports a reference whose target was not found. If the target may still exist, only objects from files get a
+    /// finding: at most a warning if a similar name is known, and otherwise one of severity `Info`.
     pub fn add_absent(&mut self, draft: Draft<'_>, absent: Absent<'_>) {
-        // No manifest defines the apps of `dapr run`.
+        // Apps that are started with `dapr run` have no manifests, so it is unknown which of them exist.
         let is_unknowable = self.object.usage() == Usage::SelfHosted && absent.noun == APP;
         if is_unknowable || !self.takes(draft.rule, draft.severity) {
             return;
@@ -218,13 +227,15 @@ fn repeats(earlier: &[Finding], rule: &Rule, severity: Severity) -> bool {
     earlier.iter().any(|found| found.rule == rule && found.severity >= severity)
 }
 
+/// One segment of the path from the root of an object to a field.
 struct Step<'v> {
-    /// `None` in a list.
+    /// The key of a map's entry; `None` for an item of a list.
     key: Option<&'v str>,
     index: usize,
 }
 
-/// Finds `wanted` by its address, and adds the steps to it from the last to the first.
+/// Searches `value` for `wanted` by memory address, and returns whether it is there. If so, pushes the path to it onto
+/// `steps`, the innermost segment first.
 fn find<'v>(value: &'v Value, wanted: &Value, steps: &mut Vec<Step<'v>>) -> bool {
     if std::ptr::eq(value, wanted) {
         return true;

@@ -1,51 +1,54 @@
-//! All rules, as data. A code keeps its meaning in every release, and is not reused.
+//! The table of all rules, each with its code, severity and default texts. The checks that apply them are in the module
+//! `checks`. A code keeps its meaning in every release, and is never reused.
 
 use crate::severity::Severity::{self, Error, Info, Warning};
 
 /// What the findings with one code have in common. A finding may name a more exact effect and fix.
 #[derive(Debug)]
 pub struct Rule {
-    /// Such as `DAPR1003`. In lower case it is the anchor in docs/rules.md.
+    /// The rule's ID, such as `DAPR1003`. In lower case it is the rule's anchor in docs/rules.md.
     pub code: &'static str,
-    /// Such as `UNKNOWN_TYPE`. In camel case it is the reason of conditions and Events, so it never changes.
+    /// The rule's name, such as `UNKNOWN_TYPE`. In camel case it is the `reason` of conditions and Events, so it must
+    /// never change.
     pub name: &'static str,
-    /// The highest severity of its findings.
+    /// The highest severity that a finding of this rule can have.
     pub severity: Severity,
     /// The mistake in a few words.
     pub title: &'static str,
-    /// What usually happens.
+    /// The usual consequence of the mistake, which is the default for a finding's `effect`.
     pub effect: &'static str,
-    /// What usually helps.
+    /// The usual remedy, which is the default for a finding's `fix`.
     pub fix: &'static str,
 }
 
 impl Rule {
-    /// By its code or reason.
+    /// Looks up a rule by its code or its reason, such as `DAPR1003` or `UnknownType`, ignoring case.
     pub fn find(word: &str) -> Option<&'static Self> {
         ALL.iter().copied().find(|rule| rule.is_named(word))
     }
 
-    /// Whether the word is its code or reason, in any case.
+    /// Whether `word` is the rule's code or its reason, ignoring case.
     pub fn is_named(&self, word: &str) -> bool {
         let letters = self.name.bytes().filter(|byte| *byte != b'_');
-        // The operator finds these two itself, and gives them other reasons.
+        // The operator detects these two mistakes itself, and reports them under other reasons, which are accepted too.
         let aliases = [(&MISSING_SECRET, "SecretMissing"), (&MISSING_SECRET_KEY, "SecretKeyMissing")];
         aliases.iter().any(|(rule, reason)| *rule == self && reason.eq_ignore_ascii_case(word))
             || self.code.eq_ignore_ascii_case(word)
             || letters.eq(word.bytes().map(|byte| byte.to_ascii_uppercase()))
     }
 
-    /// Such as `UnknownType`, for conditions and Events.
+    /// The rule's name in camel case, such as `UnknownType`. It is the `reason` of conditions and Events.
     pub fn reason(&self) -> String {
         self.name.split('_').map(|word| word[..1].to_owned() + &word[1..].to_ascii_lowercase()).collect()
     }
 
-    /// Sentences that belong to the example.
+    /// Explanations that accompany the rule's example: the lines of the example file that start with `## `.
     pub fn remarks(&self) -> impl Iterator<Item = &'static str> {
         self.example_lines().filter_map(|line| line.strip_prefix("## "))
     }
 
-    /// Manifests as a diff: `-` marks the lines that cause a finding, and `+` those that mend it.
+    /// Example manifests in the form of a diff: `-` marks the lines that cause a finding, and `+` the lines that fix
+    /// it.
     pub fn example(&self) -> String {
         let marked = |line: &'static str| {
             let (wrong, right) = (line.strip_suffix(" # wrong"), line.strip_suffix(" # right"));
@@ -81,10 +84,11 @@ macro_rules! rules {
             };
         )*
 
-        /// All rules, by code.
+        /// All rules, sorted by code.
         pub static ALL: &[&Rule] = &[$(&$name),*];
 
-        /// In the order of [`ALL`]. `tests/integration/examples.rs` runs them, and describes their form.
+        /// The example file of each rule, in the order of [`ALL`]. `tests/integration/examples.rs` runs the examples,
+        /// and describes their format.
         static EXAMPLES: &[&str] = &[$(include_str!(concat!("../tests/examples/DAPR", $number, ".yaml"))),*];
     };
 }

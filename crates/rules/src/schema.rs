@@ -1,8 +1,8 @@
-//! The fields of Dapr's resources.
+//! The schemas of Dapr's CRDs in a compact form, for the check of unknown, missing and mistyped fields.
 //!
-//! `facts/fields.txt` is generated from the chart's CRDs by a test. Each line is `NAME TYPE`, indented by its depth, and
-//! may go on with `required` and with `=` and the allowed values. The name `*` stands for the items of a list or map.
-//! At depth 0 the name is `Kind/version`.
+//! A test generates `facts/fields.txt` from the chart's CRDs. Each line is `NAME TYPE`, indented by one space for each
+//! level, and optionally followed by `required`, and by `=` and the allowed values. The name `*` means the items of a
+//! list or the values of a map. At the top level, the name is `Kind/version`.
 
 use std::sync::LazyLock;
 
@@ -15,17 +15,18 @@ const FACTS: &str = include_str!("../facts/fields.txt");
 
 static KINDS: LazyLock<Vec<Field>> = LazyLock::new(|| fields(&mut FACTS.lines().skip(1).peekable(), 0));
 
+/// The schema of one field, or of a whole resource.
 pub struct Field {
     pub name: &'static str,
-    /// `object`, `array`, `string`, `integer`, `boolean` or `any`.
+    /// The JSON type: `object`, `array`, `string`, `integer`, `boolean` or `any`.
     pub value_type: &'static str,
     pub is_required: bool,
-    /// Separated by `|`; empty if any value is allowed.
+    /// The allowed values, separated by `|`. Empty if any value is allowed.
     pub allowed: &'static str,
     pub children: Vec<Field>,
 }
 
-/// `None` if no CRD serves the object's kind and version.
+/// The schema for the object's `kind` and `apiVersion`. `None` if no CRD serves that combination.
 pub fn of(object: &Value) -> Option<&'static Field> {
     let version = text(&object["apiVersion"]).strip_prefix(DAPR_GROUP)?.strip_prefix('/')?;
     versions(text(&object["kind"])).find(|(served, _)| *served == version).map(|(_, schema)| schema)
@@ -37,7 +38,7 @@ pub fn versions(kind: &str) -> impl Iterator<Item = (&'static str, &'static Fiel
 }
 
 impl Field {
-    /// The field with this name, or that of all items.
+    /// The schema of the child `name`. For a list or a map, this is the schema that all items share, whatever the name.
     pub fn child(&self, name: &str) -> Option<&Field> {
         self.children.iter().find(|child| child.name == name || child.name == "*")
     }

@@ -11,16 +11,19 @@ use crate::sidecar::annotations::{API_TOKEN_SECRET, APP_TOKEN_SECRET, ENV_FROM_S
 use crate::sidecar::env_list;
 use crate::usage::Usage;
 
-/// The store that the operator resolves from Kubernetes Secrets.
+/// Name of the built-in secret store. The operator resolves references to it from Kubernetes Secrets.
 pub const BUILT_IN_STORE: &str = "kubernetes";
 
-/// A key of a Kubernetes Secret.
+/// A reference to one key of a Kubernetes Secret.
 pub struct Reference<'a> {
+    /// The `secretKeyRef` or the annotation that contains the reference.
     pub(crate) at: &'a Value,
     pub name: &'a str,
     pub(crate) key: &'a str,
 }
 
+/// The object's references to Kubernetes Secrets: each `secretKeyRef` of a resource that uses the built-in store, or
+/// the Secrets that a workload's annotations name for its sidecar.
 pub fn kubernetes_references(object: &Object) -> Vec<Reference<'_>> {
     if !object.kind().is_dapr() {
         return AppWorkload::of(object, None).map(of_sidecar).unwrap_or_default();
@@ -32,7 +35,7 @@ pub fn kubernetes_references(object: &Object) -> Vec<Reference<'_>> {
     named.map(of_resource).collect()
 }
 
-/// Without a key, the key has the name of the Secret.
+/// Reads a `secretKeyRef`. If it has no `key`, the key is the name of the Secret.
 fn of_resource(at: &Value) -> Reference<'_> {
     let (name, key) = (text(&at["name"]), text(&at["key"]));
     Reference { at, name, key: if key.is_empty() { name } else { key } }
@@ -44,11 +47,12 @@ fn of_sidecar(workload: AppWorkload<'_>) -> Vec<Reference<'_>> {
     let at = workload.annotation(&ENV_FROM_SECRET);
     let sources = env_list::entries(text(at)).into_iter().filter_map(|entry| env_list::secret_source(entry.value));
     let variables = sources.map(|source| Reference { at, name: source.secret, key: source.key });
-    // The checks of annotations report invalid names.
+    // Invalid names are left out, because the checks of annotations already report them.
     tokens.into_iter().chain(variables).filter(|reference| is_subdomain(reference.name)).collect()
 }
 
-/// All fields with this name, outside of users' values.
+/// All fields called `name` at any depth. Fields called `value` are not searched, because they hold arbitrary user
+/// data.
 pub(crate) fn fields<'a>(value: &'a Value, name: &str) -> Vec<&'a Value> {
     let (mut found, mut open) = (Vec::new(), vec![value]);
     while let Some(value) = open.pop() {
@@ -60,7 +64,7 @@ pub(crate) fn fields<'a>(value: &'a Value, name: &str) -> Vec<&'a Value> {
     found
 }
 
-/// The name of the store that resolves the object's references, unless it is the built-in one.
+/// The field that names the secret store for the object's references. `None` if the object uses the built-in store.
 pub(crate) fn other_store(object: &Object) -> Option<&Value> {
     let store = match object.kind() {
         Kind::McpServer => fields(object.spec(), "secretStore").pop()?,
@@ -69,7 +73,8 @@ pub(crate) fn other_store(object: &Object) -> Option<&Value> {
     Some(store).filter(|store| !matches!(text(store), "" | BUILT_IN_STORE))
 }
 
-/// Whether a store is named in a field that does not exist. That is the one mistake, and no Secret is meant.
+/// Whether a Component names its secret store in a wrong field, such as `spec.auth` instead of `auth`. That field is
+/// reported as unknown, and the references are not meant for Kubernetes Secrets, so they are not reported as well.
 pub(crate) fn has_misplaced_store(object: &Object) -> bool {
     let (json, spec) = (object.json(), object.spec());
     let misspelt = entries(&json["auth"]).filter(|(name, _)| *name != "secretStore").map(|(_, store)| store);
@@ -77,13 +82,15 @@ pub(crate) fn has_misplaced_store(object: &Object) -> bool {
     object.kind() == Kind::Component && stores.any(|store| !matches!(text(store), "" | BUILT_IN_STORE))
 }
 
-/// The store that the object waits for.
+/// The field that names the secret store which the sidecar must load before this object. `None` if the object uses the
+/// built-in store, or has no `secretKeyRef`.
 pub fn needed_store(object: &Object) -> Option<&Value> {
     other_store(object).filter(|_| !fields(object.spec(), "secretKeyRef").is_empty())
 }
 
 impl Object {
-    /// Whether it is one of Kubernetes' own objects, or refers to a Secret.
+    /// Whether the object makes sense only in a cluster, because it is not a Dapr resource, or refers to a Kubernetes
+    /// Secret.
     pub fn needs_cluster(&self) -> bool {
         !self.kind().is_dapr() || !kubernetes_references(self).is_empty()
     }

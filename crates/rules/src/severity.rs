@@ -1,18 +1,18 @@
-//! How bad a finding is.
+//! The severity of a finding: info, warning or error.
 
 use std::fmt;
 
 use serde::Serialize;
 
-/// Ordered from the mildest to the worst.
+/// How serious a finding is. The variants are ordered from the mildest to the worst.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Severity {
-    /// May be intended, or could not be checked.
+    /// The setting may be intended, or could not be fully checked.
     Info,
-    /// Probably does not do what was meant.
+    /// The object probably does not do what its author meant.
     Warning,
-    /// Does not work.
+    /// The object, or a part of it, does not work.
     Error,
 }
 

@@ -1,7 +1,7 @@
-//! A pod that asks for a sidecar: its annotations, how they are read, and what can be wrong with them.
+//! Reads and checks the `dapr.io/*` annotations of a pod that asks for a sidecar.
 //!
-//! The injector builds the sidecar from [`options`] and reports the findings of [`checks`]. The rules about workloads
-//! give a code to the same findings.
+//! The injector builds the sidecar from [`options`], and returns the findings of [`checks`] as admission warnings. This
+//! crate's rules for workloads report the same findings, each with the code of a rule.
 
 #![expect(missing_docs, reason = "fields have the names of the pod's fields and annotations")]
 
@@ -21,13 +21,13 @@ pub mod workload;
 
 /// Port of the sidecar's HTTP API.
 pub const HTTP_PORT: i32 = 3500;
-/// Port for health and metadata, on all interfaces.
+/// The sidecar's port for health checks and metadata, on which it listens on all interfaces.
 pub const PUBLIC_PORT: i32 = 3501;
-/// Folder with the Unix sockets, in the sidecar's container.
+/// Folder of the sidecar's own Unix sockets, as a path in its container.
 pub const SOCKETS_PATH: &str = "/var/run/dapr-sockets";
-/// Volume with the sidecar's own Unix sockets.
+/// Name of the volume with the sidecar's own Unix sockets.
 pub const SOCKETS_VOLUME: &str = "dapr-unix-domain-socket";
-/// Volume with the sockets of pluggable components.
+/// Name of the volume with the sockets of pluggable components.
 pub const COMPONENT_SOCKETS_VOLUME: &str = "dapr-components-unix-domain-socket";
-/// Mount path of the token for sentry, in the sidecar.
+/// Where the sidecar mounts the projected service account token with which it authenticates to sentry.
 pub const TOKEN_PATH: &str = "/var/run/secrets/dapr.io/sentrytoken";

@@ -1,4 +1,5 @@
-//! How a file reaches daprd, and what that changes in the rules.
+//! Adjusts the rules to the way in which an object reaches daprd. For example, a file for `dapr run` never passes an
+//! API server, and a Kustomize base may lack fields that a patch adds later.
 
 use serde_json::Value;
 
@@ -6,22 +7,25 @@ use crate::rule::{self, Rule};
 use crate::schema::Field;
 use crate::severity::Severity;
 
-/// What happens to an object before daprd gets it.
+/// How an object gets from its source to daprd, which decides which rules apply to it and how strictly.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Usage {
-    /// It is applied to a cluster as it is.
+    /// The object is applied to a cluster unchanged.
     #[default]
     Applied,
-    /// An API server has accepted it. So its CRD has all its fields, also those of a later release.
+    /// An API server has already accepted the object. So the cluster's CRD has all its fields, and none is reported as
+    /// unknown, even if it belongs to a later release of Dapr.
     Accepted,
-    /// Kustomize patches it first, which may add what it lacks.
+    /// Kustomize patches the object before it is applied, and a patch may add what the object lacks.
     Patched,
-    /// daprd reads the file itself, as with `dapr run`. No API server judges it.
+    /// daprd reads the file itself, as with `dapr run`. No API server validates the object.
     SelfHosted,
-    /// It may be applied or self-hosted. A field that only the API server requires is then a note.
+    /// It is unknown whether the object is applied or self-hosted. A missing field that only the API server requires
+    /// then has the severity `Info`.
     Uncertain,
 }
 
+/// Rules whose findings a Kustomize patch may fix, and which therefore have the severity `Info` for a patched object.
 static MENDED_BY_PATCHES: [&Rule; 7] = [
     &rule::MISSING_FIELD,
     &rule::MISSING_KEY,
@@ -36,7 +40,8 @@ static ONLY_IN_KUBERNETES: [&Rule; 3] = [&rule::BAD_NAME, &rule::LOOPBACK_ADDRES
 const NEEDED_BY_DAPRD: [&str; 4] = ["name", "pubsubname", "topic", "type"];
 
 impl Usage {
-    /// Severity and effect of a finding; `None` if it does not apply.
+    /// Adjusts the severity and the effect of a finding to this usage. Returns `None` if the rule does not apply at
+    /// all.
     pub(crate) fn judge(self, rule: &Rule, severity: Severity, effect: String) -> Option<(Severity, String)> {
         Some(match self {
             Self::Patched if MENDED_BY_PATCHES.contains(&rule) => {
@@ -44,7 +49,7 @@ impl Usage {
             }
             Self::SelfHosted if ONLY_IN_KUBERNETES.contains(&rule) => return None,
             Self::SelfHosted if *rule == rule::UNKNOWN_FIELD => (Severity::Warning, "daprd ignores the field".into()),
-            // Most are the passwords of servers on a developer's machine.
+            // Most credentials in self-hosted files are the passwords of servers on a developer's machine.
             Self::SelfHosted if *rule == rule::PLAIN_SECRET => (Severity::Info, effect),
             Self::SelfHosted if effect == rule::REFUSED => (severity, "daprd cannot use the object".into()),
             _ => (severity, effect),
@@ -56,8 +61,10 @@ impl Usage {
     }
 }
 
-/// Rewrites a value as daprd reads it from a file: it takes a number or boolean for a string, and with `ignores_case`
-/// a field in any case. The order of entries stays, and with it their positions.
+/// Normalizes `value` to what daprd reads from a file, given its schema `field`. Numbers and booleans become strings
+/// where the schema has a string. With `ignores_case`, field names that differ only in case get the schema's spelling.
+///
+/// The order of entries is kept, so that their positions in the file still match.
 pub(crate) fn read_as_daprd(value: &mut Value, field: &Field, ignores_case: bool) {
     match value {
         Value::Bool(_) | Value::Number(_) if field.value_type == "string" => *value = value.to_string().into(),

@@ -1,4 +1,5 @@
-//! Checks a Component: its type, its keys, and what daprd does with some of them.
+//! Checks a Component: its type and version, the keys in its `spec.metadata`, and the settings that daprd itself
+//! interprets, such as the actor state store, topic scopes and the outbox.
 
 use std::collections::BTreeMap;
 
@@ -22,14 +23,17 @@ use crate::severity::Severity;
 use crate::sidecar::annotations::COMPONENT_CONTAINER;
 use crate::sidecar::finding::quoted;
 
+/// The values of a state store's `keyPrefix` that select a strategy. daprd uses any other value as a literal prefix.
 const KEY_PREFIXES: [&str; 4] = ["appid", "name", "namespace", "none"];
-/// Keys of which a component needs one. The facts cannot express that.
+/// Component types, each with keys of which at least one must be set. The catalog can only mark single keys as
+/// required.
 const ALTERNATIVES: [(&str, &[&str]); 3] = [
     ("bindings.kafka", &["authType", "authRequired"]),
     ("pubsub.kafka", &["authType", "authRequired"]),
     ("secretstores.hashicorp.vault", &["vaultToken", "vaultTokenMountPath"]),
 ];
-/// Keys of which a database needs one, by a part of its type. PostgreSQL also takes the parts of a connection string.
+/// For databases: a substring of the component type, and the keys of which at least one must be set to connect.
+/// PostgreSQL accepts separate keys such as `host` in place of `connectionString`.
 const CONNECTIONS: [(&str, &str); 6] = [
     (".postgres", POSTGRES),
     ("state.cockroachdb", POSTGRES),
@@ -39,10 +43,11 @@ const CONNECTIONS: [(&str, &str); 6] = [
     ("state.sqlserver", "connectionString"),
 ];
 const POSTGRES: &str = "connectionString host hostaddr port database user password sslRootCert";
-/// A shorter key is a part of too many others.
+/// Minimum length of an unknown key for which `longer_key` looks for a suggestion. A shorter one matches too many keys.
 const MIN_PART: usize = 4;
 
-/// `may_be_pluggable`: whether an app of the namespace brings components of its own.
+/// Reports a `spec.type` or `spec.version` that daprd does not have. `may_be_pluggable` says that an app of the
+/// namespace has pluggable components, in which case an unknown type is reported only if its category is unknown too.
 pub fn known_type(report: &mut Report<'_>, may_be_pluggable: bool) {
     let object = report.object;
     let (at, version) = (&object.spec()["type"], &object.spec()["version"]);
@@ -71,12 +76,14 @@ fn is_known_category(type_name: &str) -> bool {
     category.is_some_and(|category| catalog::type_names().any(|known| known.starts_with(category)))
 }
 
-/// The type with the same last word in a similar category, such as `bindings.aws.s3` for `binding.s3`.
+/// Suggests a known type with the same first four letters and the same last segment, such as `bindings.aws.s3` for
+/// `binding.s3`.
 fn namesake(name: &str) -> Option<&'static str> {
     let (start, last) = (name.get(..4)?, name.rsplit('.').next()?);
     catalog::type_names().find(|known| known.starts_with(start) && known.rsplit('.').next() == Some(last))
 }
 
+/// Runs the checks of a Component's settings that need no other object.
 pub fn alone(report: &mut Report<'_>) {
     let (object, spec) = (report.object, report.object.spec());
     if let Some(known) = catalog::find(type_of(object), text(&spec["version"])).filter(|known| known.has_known_keys()) {
@@ -107,10 +114,11 @@ pub fn alone(report: &mut Report<'_>) {
     }
 }
 
+/// Compares `spec.metadata` with the keys of the type, and reports unknown keys, invalid values and missing keys.
 fn keys(report: &mut Report<'_>, known: &ComponentType) {
     let (object, list) = (report.object, &report.object.spec()["metadata"]);
     let all: Vec<Key> = known.keys().collect();
-    // A misspelt key is one mistake, not also a missing key.
+    // The suggestion for a misspelt key counts as given, so that one typo is not also reported as a missing key.
     let mut given = Vec::new();
     for entry in items(list).iter().filter(|entry| entry["name"].is_string()) {
         let name = text(&entry["name"]);
@@ -154,7 +162,8 @@ fn keys(report: &mut Report<'_>, known: &ComponentType) {
     }
 }
 
-/// The key that begins or ends with the name and is not given, such as `redisHost` for `host`. The shortest wins.
+/// Suggests the shortest known key that begins or ends with `name`, such as `redisHost` for `host`. Returns `None` if
+/// the Component already sets that key.
 fn longer_key(report: &Report<'_>, name: &str, all: &[Key]) -> Option<&'static str> {
     let given = items(&report.object.spec()["metadata"]).len();
     if name.len() < MIN_PART || !report.budget.spend(all.len() * (name.len() + given)) {
@@ -206,13 +215,15 @@ fn pubsub(report: &mut Report<'_>) {
     }
 }
 
-/// The entries `APP=TOPICS` of a pub/sub, each with the value that has it.
+/// The entries `APP=TOPICS` in a pub/sub's `publishingScopes` and `subscriptionScopes`. Each comes with the JSON value
+/// that contains it, so that a finding can point there.
 fn topic_scopes(pubsub: &Object) -> impl Iterator<Item = (&Value, &str)> {
     let values = ["publishingScopes", "subscriptionScopes"].map(|key| &setting(pubsub, key)["value"]);
     let entries = values.into_iter().flat_map(|at| text(at).split(';').map(move |entry| (at, entry.trim())));
     entries.filter(|(_, entry)| !entry.is_empty())
 }
 
+/// Runs the checks of a Component that depend on the apps and the other Components of its namespace.
 pub fn together<'a>(report: &mut Report<'a>, namespace: &Namespace<'a>) {
     let object = report.object;
     if is_actor_store(object) {
@@ -237,7 +248,7 @@ pub fn together<'a>(report: &mut Report<'a>, namespace: &Namespace<'a>) {
     }
 }
 
-/// The known apps in the scopes.
+/// The apps that are named in the object's `scopes` and exist in the namespace.
 fn apps<'n, 'a>(object: &'a Object, namespace: &'n Namespace<'a>) -> impl Iterator<Item = &'n App<'a>> {
     object.scopes().iter().filter_map(|app| namespace.apps.get(text(app)))
 }
@@ -247,7 +258,8 @@ fn actor_store<'a>(report: &mut Report<'a>, namespace: &Namespace<'a>) {
     if let Some(rival) = namespace.actor_stores.rival(object) {
         report.add(TWO_ACTOR_STORES.at(at, format!("{} is an actor state store of the same app", rival.title())));
     } else if type_of(object) == "state.in-memory" {
-        // Only one store without scopes has no rival, so all apps are visited once.
+        // This loops over all apps at most once for a namespace, because any further store without scopes takes the
+        // branch above.
         let all = object.scopes().is_empty().then(|| namespace.apps.values()).into_iter().flatten();
         if let Some(app) = all.chain(apps(object, namespace)).find(|app| app.pods() > 1) {
             let problem =
@@ -258,8 +270,10 @@ fn actor_store<'a>(report: &mut Report<'a>, namespace: &Namespace<'a>) {
     }
 }
 
-/// Checks a reference to a Component of a category, which every app that gets the object must get too. Returns whether
-/// it exists.
+/// Checks a reference from the report's object to a Component. The Component must exist, have a type that starts with
+/// `category`, and be in scope for the apps that get the object. `draft` points at the field with the Component's name.
+///
+/// Returns whether the Component exists and is of that category.
 pub fn uses<'a>(report: &mut Report<'a>, namespace: &Namespace<'a>, draft: Draft<'_>, category: &str) -> bool {
     let (object, name) = (report.object, text(draft.value()));
     let Some(component) = namespace.components.get(name) else {
@@ -267,7 +281,7 @@ pub fn uses<'a>(report: &mut Report<'a>, namespace: &Namespace<'a>, draft: Draft
         return false;
     };
     if !component.type_name.starts_with(category) {
-        // A misspelt or missing type is the Component's mistake.
+        // A misspelt or missing type is reported on the Component, and not again on each object that refers to it.
         if !is_known_category(component.type_name) {
             return false;
         }
@@ -275,7 +289,7 @@ pub fn uses<'a>(report: &mut Report<'a>, namespace: &Namespace<'a>, draft: Draft
         report.add(draft.problem(problem).fix(format!("name a Component of a type {category}*")));
         return false;
     }
-    // Without scopes the object may be meant only for the apps that have the Component.
+    // A Subscription without scopes may be meant only for the apps that get the pub/sub, so it is not reported.
     if let Some(app) =
         component.misses(object).filter(|_| !object.scopes().is_empty() || object.kind() != Kind::Subscription)
     {

@@ -21,13 +21,15 @@ use crate::sidecar::finding::quoted;
 pub const SYSTEM: &str = "daprsystem";
 /// Trust domain of an app whose Configuration names none.
 const DEFAULT_TRUST_DOMAIN: &str = "public";
-/// Those of Dapr 1.16 to 1.19.
+/// The names that Dapr 1.16 to 1.19 know in `spec.features`, separated by spaces.
 const FEATURES: &str = "ActorStateTTL HotReload SchedulerReminders WorkflowHistorySigning WorkflowsClusteredDeployment \
                         WorkflowsFastPath WorkflowsRemoteActivityReminder";
+/// The names that are valid in `spec.api.allowed` and `spec.api.denied`, separated by spaces.
 const APIS: &str = "actors bindings configuration conversation crypto healthz invoke jobs lock metadata publish secrets \
                     shutdown state subscribe subtlecrypto unlock workflows binarystore search vector";
 const VERBS: [&str; 10] = ["*", "GET", "HEAD", "POST", "PUT", "DELETE", "CONNECT", "OPTIONS", "TRACE", "PATCH"];
 
+/// Runs the checks of a Configuration that need no other object.
 pub fn alone(report: &mut Report<'_>) {
     let (object, spec) = (report.object, report.object.spec());
     tracing(report, &spec["tracing"]);
@@ -45,14 +47,15 @@ pub fn alone(report: &mut Report<'_>) {
     let mtls = &spec["mtls"];
     let has_effect =
         mtls["enabled"] == false || ["workloadCertTTL", "allowedClockSkew"].iter().any(|name| mtls[name].is_string());
-    // An incomplete one has a finding with the same fix.
+    // An incomplete `mtls` section is already reported as a missing field, with the same advice to remove the section.
     let is_complete = ["enabled", "sentryAddress", "controlPlaneTrustDomain"].iter().all(|name| !mtls[name].is_null());
     if has_effect && is_complete && object.name() != SYSTEM {
         report.add(MTLS_OF_AN_APP.at(mtls, format!("only the Configuration {SYSTEM} of the control plane sets mTLS")));
     }
 }
 
-/// A word without a similar one may be of a newer release.
+/// Reports the name of a feature or API that is not among `words`. Unless it resembles a known name, the severity is
+/// only `Info`, because it may belong to a newer release.
 fn known_word(report: &mut Report<'_>, at: &Value, noun: &str, words: &'static str) {
     if at.is_string() && words.split(' ').all(|word| at != word) {
         let near = report.budget.nearest(text(at), words.split(' '));
@@ -142,6 +145,8 @@ fn secret_scopes(report: &mut Report<'_>, scopes: &[Value]) {
     }
 }
 
+/// Checks that an app uses the Configuration, and that its references to middleware, secret stores and calling apps
+/// resolve. Also reports access policies while the control plane has mTLS disabled.
 pub fn together(report: &mut Report<'_>, namespace: &Namespace<'_>, index: &Index<'_>) {
     let (object, spec) = (report.object, report.object.spec());
     if report.apps.is_empty() && namespace.knows_all_apps() && object.name() != SYSTEM {
@@ -171,6 +176,7 @@ pub fn together(report: &mut Report<'_>, namespace: &Namespace<'_>, index: &Inde
     }
 }
 
+/// Checks that a handler of a pipeline names a Component of the same type, which all apps with this Configuration get.
 fn handler(report: &mut Report<'_>, namespace: &Namespace<'_>, handler: &Value) {
     let (at, type_name) = (&handler["name"], &handler["type"]);
     let Some(name) = at.as_str() else { return };
@@ -188,7 +194,8 @@ fn handler(report: &mut Report<'_>, namespace: &Namespace<'_>, handler: &Value) 
     }
 }
 
-/// A caller has the trust domain of its own Configuration, not that of the control plane.
+/// Checks that the calling app of an access policy exists, and has the trust domain that the policy names. An app's
+/// trust domain comes from its own Configuration, not from the control plane.
 fn caller(report: &mut Report<'_>, index: &Index<'_>, policy: &Value) {
     let (id, wanted) = (&policy["appId"], &policy["trustDomain"]);
     let Some(namespace) =

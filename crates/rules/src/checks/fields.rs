@@ -1,4 +1,4 @@
-//! Compares one of Dapr's resources with the schema of its CRD.
+//! Compares a Dapr resource with the schema of its CRD, and reports unknown fields, missing fields and wrong types.
 
 use serde_json::Value;
 
@@ -17,10 +17,12 @@ use crate::severity::Severity;
 use crate::sidecar::finding::quoted;
 use crate::usage::Usage;
 
-/// `kubectl apply` keeps the manifest in it, also the fields that the API server dropped.
+/// The annotation in which `kubectl apply` stores the manifest. It still has the unknown fields that the API server has
+/// pruned from the object, so they can be reported for objects of a cluster too.
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
-/// Price of a search through a whole schema.
+/// Steps that are charged to the budget for searching a whole schema for the right place of a misplaced field.
 const SEARCH_STEPS: usize = 10_000;
+/// The fields of Kubernetes' `ObjectMeta`.
 const METADATA: [&str; 15] = [
     "annotations",
     "creationTimestamp",
@@ -39,7 +41,7 @@ const METADATA: [&str; 15] = [
     "uid",
 ];
 
-/// The object of which a part is compared.
+/// The root of the object that `compare` walks, and the other inputs that are the same at every depth.
 struct Whole<'a> {
     json: &'a Value,
     schema: &'a Field,
@@ -48,12 +50,14 @@ struct Whole<'a> {
 }
 
 impl Whole<'_> {
-    /// Whether a field stands at the top, where it is reported as unknown.
+    /// Whether the object has a top-level field `name` that the schema lacks there. Such a field is reported as
+    /// unknown, so it is not also reported as missing from its proper place.
     fn has_misplaced(&self, name: &str) -> bool {
         !self.json[name].is_null() && self.schema.child(name).is_none()
     }
 }
 
+/// Checks the fields of a Dapr resource. Objects of other API groups are skipped.
 pub fn alone(report: &mut Report<'_>) {
     let (object, json) = (report.object, report.object.json());
     if !object.kind().is_dapr() && group(text(&json["apiVersion"])) != DAPR_GROUP {
@@ -90,7 +94,7 @@ fn unknown_api(json: &Value, kind: Kind) -> Draft<'_> {
 
 fn metadata(report: &mut Report<'_>) {
     let metadata = &report.object.json()["metadata"];
-    // daprd is given the path of a Configuration.
+    // A self-hosted Configuration needs no name, because daprd is given the path of its file.
     let needs_name = report.object.usage() != Usage::SelfHosted || report.object.kind() != Kind::Configuration;
     if needs_name && text(&metadata["name"]).is_empty() && metadata["generateName"].is_null() {
         report.add(MISSING_FIELD.at(metadata, "the object has no name").fix("add metadata.name"));
@@ -111,7 +115,11 @@ fn metadata(report: &mut Report<'_>) {
     }
 }
 
-/// As for the API server, null is the same as a missing field. `accepted`: what an API server has in this place.
+/// Compares `value` recursively with its schema `field`, and passes each mistake to `found`. As in the API server, null
+/// counts as a missing field.
+///
+/// `accepted` is the same part of the object as an API server has stored it, or null. A field that exists there is not
+/// reported as unknown, because the cluster's CRD may be newer than the built-in schema.
 fn compare<'v>(
     value: &'v Value,
     accepted: &Value,
@@ -123,7 +131,7 @@ fn compare<'v>(
     if let Some(draft) = wrong_value(value, field) {
         return found(draft);
     }
-    // Such an object may have any fields.
+    // If the schema lists no children, the value is a scalar or may have any fields.
     if field.children.is_empty() {
         return;
     }
@@ -163,7 +171,8 @@ fn compare<'v>(
             _ => "",
         };
         let draft = MISSING_FIELD.at(value, format!("the field {} is missing", quoted(missing.name)));
-        // Once it was complete, it would be ignored.
+        // Only the control plane's Configuration sets mTLS. In any other one, advise removing `mtls` instead of
+        // completing it.
         let is_needless = field.name == "mtls" && whole.json["metadata"]["name"] != SYSTEM;
         let draft =
             draft.fix(if is_needless { MTLS_OF_AN_APP.fix.into() } else { format!("add {}{example}", missing.name) });
@@ -178,7 +187,8 @@ fn compare<'v>(
     }
 }
 
-/// Shows only the type of the value, which may be a credential.
+/// Reports a value that has the wrong JSON type, or is not in the field's enum. For a wrong type, the message omits the
+/// value, which may be a credential.
 fn wrong_value<'v>(value: &'v Value, field: &Field) -> Option<Draft<'v>> {
     let (fits, wanted, fix) = match field.value_type {
         "object" => (value.is_object(), "a map", "write its entries as key: value, without dashes"),
@@ -198,7 +208,8 @@ fn wrong_value<'v>(value: &'v Value, field: &Field) -> Option<Draft<'v>> {
     })
 }
 
-/// Where an unknown entry of `field` belongs. A level too many or too few is likelier than another part of the object.
+/// Suggests where to move `name`, an unknown entry of `field`. It first tries one level of nesting less or more, which
+/// is the likelier mistake, and then searches the whole schema.
 fn new_place(root: &Field, field: &Field, name: &str, value: &Value) -> Option<String> {
     let has = |field: &Field, name: &str| field.children.iter().any(|child| child.name == name);
     if entries(value).next().is_some() && entries(value).all(|(inner, _)| has(field, inner)) {
@@ -211,7 +222,8 @@ fn new_place(root: &Field, field: &Field, name: &str, value: &Value) -> Option<S
     home(root, name).map(|home| format!("if it is meant as {home}, move it there"))
 }
 
-/// The path of the only field with this name, or of the one at the top.
+/// Describes where the schema has a field `name`: at the top level, or else at exactly one path. `None` if there is no
+/// such field, or if there are several.
 fn home(root: &Field, name: &str) -> Option<String> {
     fn collect(field: &Field, path: &str, name: &str, homes: &mut Vec<String>) {
         for child in field.children.iter().filter(|child| child.name == name || !child.children.is_empty()) {

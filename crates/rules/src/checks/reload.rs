@@ -1,6 +1,7 @@
-//! Finds resources that are newer than a running sidecar that does not reload their kind.
+//! Finds resources that were created or changed after a sidecar started, if that sidecar does not hot-reload their kind
+//! and therefore runs without the change.
 //!
-//! The API server writes all times in one form and in UTC, so they are compared as text.
+//! The API server writes all timestamps in one format and in UTC, so they are compared as strings.
 
 use serde_json::Value;
 
@@ -30,7 +31,11 @@ pub fn together(report: &mut Report<'_>, namespace: &Namespace<'_>) {
     }
 }
 
-/// Kubernetes keeps one time for all fields of a writer, so that a new label counts too if the content ever changed.
+/// When `spec`, `scopes` or `auth` last changed, according to `managedFields`. `None` if the object is still in its
+/// first generation.
+///
+/// The result can be too late: Kubernetes keeps one timestamp for all fields of a field manager, so a later change of a
+/// label by the same manager moves it too.
 fn last_change(metadata: &Value) -> Option<&str> {
     let owns_content =
         |entry: &&Value| ["f:spec", "f:scopes", "f:auth"].iter().any(|field| !entry["fieldsV1"][field].is_null());

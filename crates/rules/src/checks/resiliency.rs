@@ -22,20 +22,23 @@ use crate::secret_references::BUILT_IN_STORE;
 use crate::severity::Severity;
 use crate::sidecar::finding::quoted;
 
+/// The categories of components as they appear in the names of default policies, separated by spaces.
 const COMPONENT_TYPES: &str =
     "Binarystore Binding Configuration Conversation Crypto Lock Pubsub Search Secretstore Statestore Vector";
+/// The variables that daprd provides to the `trip` expression of a circuit breaker.
 const TRIP_VARIABLES: [&str; 5] =
     ["requests", "totalSuccesses", "totalFailures", "consecutiveSuccesses", "consecutiveFailures"];
-/// daprd defines retry policies with this prefix.
+/// Name prefix of daprd's built-in retry policies, which a target may use without defining them.
 const BUILT_IN: &str = "DaprBuiltIn";
 
+/// Runs the checks of a Resiliency that need no other object, such as those of durations and `trip` expressions.
 pub fn alone(report: &mut Report<'_>) {
     let (object, spec) = (report.object, report.object.spec());
     let policies = |list| entries(&spec["policies"][list]).map(|(_, policy)| policy);
     let durations = policies("timeouts")
         .chain(policies("retries").flat_map(|retry| [&retry["duration"], &retry["maxInterval"]]))
         .chain(policies("circuitBreakers").flat_map(|breaker| [&breaker["interval"], &breaker["timeout"]]));
-    // A number means milliseconds.
+    // daprd reads a plain integer as milliseconds.
     let is_duration = |text: &str| text.is_empty() || text.parse::<i64>().is_ok() || text.parse::<GoDuration>().is_ok();
     for at in durations.filter(|at| !is_duration(text(at))) {
         let draft = BAD_POLICY.at(at, format!("{} is not a duration", quoted(text(at))));
@@ -60,7 +63,7 @@ pub fn alone(report: &mut Report<'_>) {
     }
 }
 
-/// Reads `5 seconds` or `2min`.
+/// Suggests the Go duration that an invalid one was meant to be, such as `5s` for `5 seconds`, or `2m` for `2min`.
 fn meant_duration(text: &str) -> Option<String> {
     let (number, unit) = text.trim().split_at_checked(text.trim().find(|c: char| !c.is_ascii_digit() && c != '.')?)?;
     let unit = match unit.trim().to_ascii_lowercase().as_str() {
@@ -105,6 +108,7 @@ fn is_range(range: &str, codes: &RangeInclusive<u16>) -> bool {
     code(low).zip(code(high)).is_some_and(|(low, high)| low <= high)
 }
 
+/// Checks the CEL expression that opens a circuit breaker.
 fn trip(report: &mut Report<'_>, at: &Value) {
     let fix = "write a CEL expression such as consecutiveFailures > 5";
     match Some(text(at)).filter(|trip| !trip.is_empty()).and_then(|trip| cel::mistake(trip, &TRIP_VARIABLES)) {
@@ -119,14 +123,16 @@ fn trip(report: &mut Report<'_>, at: &Value) {
     }
 }
 
-/// For a Resiliency whose namespace is not known.
+/// Checks the names of policies when the other Resiliencies of the namespace are unknown. A policy that this Resiliency
+/// uses but does not define is only a warning, because another one may define it.
 pub fn defined_in_itself(report: &mut Report<'_>) {
     let mut own = Policies::default();
     own.add(report.object);
     names(report, &own, Severity::Warning);
 }
 
-/// `undefined`: the severity of a name that `known` lacks, which is lower if there may be other Resiliencies.
+/// Reports targets that name a policy which `known` lacks, unused policies that only look like defaults, and endless
+/// retries. `undefined` is the severity for a missing policy: lower than an error if there may be unknown Resiliencies.
 fn names(report: &mut Report<'_>, known: &Policies<'_>, undefined: Severity) {
     let spec = report.object.spec();
     for (family, defined) in FAMILIES.iter().zip(&known.defined) {
@@ -160,6 +166,7 @@ fn names(report: &mut Report<'_>, known: &Policies<'_>, undefined: Severity) {
     }
 }
 
+/// All names that make a policy of this family a default, such as `DefaultAppRetryPolicy`.
 fn default_names(family: &Family) -> Vec<String> {
     let directed = COMPONENT_TYPES
         .split(' ')
@@ -169,6 +176,8 @@ fn default_names(family: &Family) -> Vec<String> {
     levels.map(|level| format!("Default{level}{}", family.suffix)).collect()
 }
 
+/// Checks the names of policies against all Resiliencies of the namespace, and that the target apps and Components
+/// exist.
 pub fn together(report: &mut Report<'_>, namespace: &Namespace<'_>, index: &Index<'_>) {
     let is_certain = namespace.is_listed(Kind::Resiliency);
     names(report, &namespace.policies, if is_certain { Severity::Error } else { Severity::Warning });

@@ -1,4 +1,5 @@
-//! Follows references to Secrets and secret stores. Only the names of keys are known here, never values.
+//! Checks that the Secrets, their keys and the secret stores that an object refers to exist. The checks see only the
+//! names of a Secret's keys, never its values.
 
 use literals::names::is_subdomain;
 
@@ -15,11 +16,13 @@ use crate::severity::Severity;
 use crate::sidecar::finding::quoted;
 use crate::usage::Usage;
 
-/// Longer cycles of stores are not found.
+/// Max length of a cycle of secret stores that need each other. Longer cycles are not detected.
 const MAX_CYCLE: usize = 8;
-/// A message names this many keys of a Secret, and a similar one is sought among them.
+/// Max number of a Secret's keys that a finding lists, and that are searched for a similar name.
 const MAX_KEYS: usize = 20;
 
+/// Checks the references of a Dapr resource to Kubernetes Secrets and to its secret store, and looks for cycles of
+/// stores.
 pub fn together<'a>(report: &mut Report<'a>, namespace: &Namespace<'a>) {
     let object = report.object;
     follow(report, namespace, &MISSING_SECRET, &MISSING_SECRET_KEY);
@@ -45,10 +48,11 @@ pub fn together<'a>(report: &mut Report<'a>, namespace: &Namespace<'a>) {
     }
 }
 
-/// Reports each Secret that is missing once, and each missing key.
+/// Checks the object's references to Kubernetes Secrets. Reports each missing Secret once under the rule `no_secret`,
+/// and each missing key under the rule `no_key`.
 pub fn follow(report: &mut Report<'_>, namespace: &Namespace<'_>, no_secret: &'static Rule, no_key: &'static Rule) {
     let mut missing = std::collections::BTreeSet::new();
-    // The operator does not send a Configuration that lacks a value.
+    // The effect is worse for a Configuration: the operator does not serve one whose secret values are missing.
     let is_configuration = report.object.kind() == Kind::Configuration;
     let effect = |rule: &Rule| if is_configuration { "sidecars that name it do not start" } else { rule.effect };
     for Reference { at, name, key } in report.budget.clone().afford(kubernetes_references(report.object)) {
@@ -68,7 +72,8 @@ pub fn follow(report: &mut Report<'_>, namespace: &Namespace<'_>, no_secret: &'s
             let others = if keys.is_empty() { String::new() } else { format!(", or use one of {}", keys.join(", ")) };
             let draft = no_key.at(at, format!("{} has no key {}", secret.title(), quoted(key)));
             let draft = draft.effect(effect(no_key));
-            // The key of a token's Secret is fixed.
+            // Only a `secretKeyRef` has a field `key` to correct. The annotations for tokens always use the key
+            // `token`.
             let near = report
                 .budget
                 .nearest(key, keys)

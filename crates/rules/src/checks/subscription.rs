@@ -17,13 +17,15 @@ use crate::rule::{
 use crate::severity::Severity;
 use crate::sidecar::finding::quoted;
 
-/// In it the operator shows, as JSON, what v1alpha1 cannot express.
+/// When the operator converts a Subscription to v1alpha1, it puts what that version cannot express, such as routing
+/// rules, into this annotation as JSON.
 const NEWER_FORM: &str = "dapr.io/v2alpha1-form";
 
 fn is_first_version(subscription: &Object) -> bool {
     subscription.json()["apiVersion"] == "dapr.io/v1alpha1"
 }
 
+/// Runs the checks of a Subscription that need no other object: its routes, their short forms and their CEL conditions.
 pub fn alone(report: &mut Report<'_>) {
     let (object, spec) = (report.object, report.object.spec());
     if is_first_version(object) {
@@ -66,6 +68,7 @@ pub fn alone(report: &mut Report<'_>) {
     }
 }
 
+/// Checks a Subscription against its apps, its pub/sub Component, the Resiliencies and the other Subscriptions.
 pub fn together<'a>(report: &mut Report<'a>, namespace: &Namespace<'a>) {
     let (object, spec) = (report.object, report.object.spec());
     let stored = namespace.contents.entry(Kind::Subscription, object.name()).and_then(|entry| entry.stored.as_ref());
@@ -98,6 +101,7 @@ pub fn together<'a>(report: &mut Report<'a>, namespace: &Namespace<'a>) {
     }
 }
 
+/// Reports a topic to which the pub/sub does not let the Subscription's apps subscribe.
 fn topic_rights(report: &mut Report<'_>, namespace: &Namespace<'_>, pubsub: &Component<'_>, at: &Value) {
     let (rights, topic, title) = (&pubsub.topic_rights, text(at), || pubsub.object.title());
     if !rights.allowed.is_empty() && !rights.allowed.contains(topic) {
@@ -111,7 +115,8 @@ fn topic_rights(report: &mut Report<'_>, namespace: &Namespace<'_>, pubsub: &Com
     }
 }
 
-/// Older sidecars still deliver these messages, so it is an error only if an app runs a newer one.
+/// Reports a wildcard topic or a `topicsPattern` that newer sidecars reject because the pub/sub restricts its topics.
+/// Older sidecars still deliver these messages, so it is an error only if the app is known to run a newer one.
 fn wildcards(report: &mut Report<'_>, namespace: &Namespace<'_>, pubsub: &Component<'_>, topic: &Value) {
     let (object, rights, title) = (report.object, &pubsub.topic_rights, || pubsub.object.title());
     let pattern = entries(&object.spec()["metadata"])
@@ -139,7 +144,8 @@ fn wildcards(report: &mut Report<'_>, namespace: &Namespace<'_>, pubsub: &Compon
     });
 }
 
-/// Reported on the Subscription of the topic's second app.
+/// Reports two apps that read one topic with the same fixed consumer group, so that each message reaches only one of
+/// them. The finding is made once, on the Subscription of the second app in alphabetical order.
 fn shared_consumer(report: &mut Report<'_>, namespace: &Namespace<'_>, pubsub: &Component<'_>) {
     let (object, topic) = (report.object, &report.object.spec()["topic"]);
     let claims = namespace.topics.get(&(pubsub.object.name(), text(topic)));

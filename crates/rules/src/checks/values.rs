@@ -1,4 +1,5 @@
-//! Checks the values of a Component's keys.
+//! Checks the values in a Component's `spec.metadata`: their types, the allowed choices, credentials in plain text, and
+//! loopback addresses.
 
 use literals::duration::GoDuration;
 use serde_json::Value;
@@ -16,21 +17,25 @@ use crate::sidecar::finding::quoted;
 use crate::sidecar::value_type::ValueType;
 use crate::usage::Usage;
 
-/// What a component does with a value that is not in its list.
+/// What a component does with a value that is not among the choices for its key.
 #[derive(Clone, Copy)]
 enum Other {
-    /// It fails to start.
+    /// The component fails to start. The choices are case-sensitive.
     Refused,
-    /// The same, but it ignores case.
+    /// The component fails to start. The choices are case-insensitive.
     RefusedInAnyCase,
-    /// It silently takes this value. It does not ignore case.
+    /// The component silently falls back to this value. The choices are case-sensitive.
     Means(&'static str),
-    /// Only its documentation has the list.
+    /// The effect is unknown: the component's documentation lists the choices, but its code is not known to enforce
+    /// them.
     Undocumented,
 }
 
-/// A part of the type, a key, and its values. `allowedValues` in the metadata of components-contrib lacks values that
-/// work, so a value counts as refused only where the component's code refuses it.
+/// Keys with a fixed set of values. Each row has a substring of the component type, the key, its values separated by
+/// spaces, and the effect of any other value.
+///
+/// `allowedValues` in the metadata of components-contrib omits values that work, so a row says `Refused` only where the
+/// component's code rejects other values.
 const CHOICES: [(&str, &str, &str, Other); 26] = [
     (".kafka", "authType", "none password mtls certificate oidc oidc_private_key_jwt awsiam", Other::RefusedInAnyCase),
     (".kafka", "initialOffset", "newest oldest", Other::RefusedInAnyCase),
@@ -74,7 +79,8 @@ pub fn is_duration(text: &str) -> bool {
     text.parse::<GoDuration>().is_ok()
 }
 
-/// The first mistake in an entry of `spec.metadata`. `keys`: all declarations of its key.
+/// Returns the first mistake in an entry of `spec.metadata`. `keys` has the catalog's declarations of the entry's key,
+/// of which there can be several.
 pub fn check<'v>(component: &Object, entry: &'v Value, keys: &[Key]) -> Option<Draft<'v>> {
     let (name, at, value) = (text(&entry["name"]), &entry["value"], scalar(&entry["value"]));
     if !entry["secretKeyRef"].is_null() || component.origin().is_some() && is_placeholder(&value) {
@@ -117,22 +123,26 @@ pub fn check<'v>(component: &Object, entry: &'v Value, keys: &[Key]) -> Option<D
     Some(BAD_VALUE.at(at, format!("{name} cannot be {}", quoted(&value))).fix(format!("write {wanted}")))
 }
 
-/// A note if the sidecar is meant to run without the component.
+/// The severity of a mistake that keeps the component from starting: `Warning`, or only `Info` if `ignoreErrors` says
+/// that the sidecar is meant to run without the component.
 pub fn severity_of_failure(component: &Object) -> Severity {
     if component.spec()["ignoreErrors"] == true { Severity::Info } else { Severity::Warning }
 }
 
-/// An entry with other fields has its value from elsewhere, or has a misspelt field.
+/// Reports an entry whose value is empty. An entry with fields besides `name` and `value` is skipped: it gets its value
+/// from elsewhere, or has a misspelt field.
 fn empty<'v>(component: &Object, entry: &'v Value) -> Option<Draft<'v>> {
     let (name, at) = (text(&entry["name"]), entry.get("value").unwrap_or(entry));
     let is_bare = entry.as_object()?.keys().all(|field| field == "name" || field == "value");
-    // Without an address some clients try this machine, and other keys may have a default.
+    // Only an empty address in a cluster counts as a failure. Some clients then try localhost, which can work when
+    // self-hosted, and other keys may have a default.
     let is_fatal = is_address(name) && name != "connectionString" && component.usage() != Usage::SelfHosted;
     let severity = if is_fatal { severity_of_failure(component) } else { Severity::Info };
     let draft = MISSING_KEY.at(at, format!("{name} is empty")).severity(severity).fix("give the key a value");
     (is_bare && (entry["value"].is_null() || entry["value"] == "")).then_some(draft)
 }
 
+/// Reports a value that is not among those that `CHOICES` lists for its key.
 fn choice<'v>(component: &Object, name: &str, at: &'v Value) -> Option<Draft<'v>> {
     let is_it = |part: &str, key: &str| key.eq_ignore_ascii_case(name) && type_of(component).contains(part);
     let (_, _, allowed, other) = CHOICES.iter().find(|(part, key, ..)| is_it(part, key))?;
@@ -154,7 +164,8 @@ fn choice<'v>(component: &Object, name: &str, at: &'v Value) -> Option<Draft<'v>
     })
 }
 
-/// Addresses, user names and paths are also marked as sensitive, but are no credentials by themselves.
+/// Guesses from the key's name and the value whether the value is or contains a credential. The catalog's flag
+/// `sensitive` is not enough, because it also marks addresses, user names and paths.
 fn is_credential(name: &str, value: &str) -> bool {
     let (name, value) = (name.to_ascii_lowercase(), value.to_ascii_lowercase());
     let ends = ["password", "passphrase", "secret", "token", "key", "seed", "jwt"];
@@ -165,7 +176,7 @@ fn is_credential(name: &str, value: &str) -> bool {
         || ["password=", "pwd=", "key=", "secret="].iter().any(|part| value.contains(part))
 }
 
-/// What happens if the component cannot start.
+/// The text for a finding's effect if the component cannot start. It depends on `ignoreErrors`.
 pub fn failure(component: &Object) -> &'static str {
     if component.spec()["ignoreErrors"] == true { "sidecars start without the component" } else { EXITS }
 }

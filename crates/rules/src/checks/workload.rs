@@ -1,4 +1,7 @@
-//! Checks workloads and pods. The checks of annotations are the injector's, in [`crate::sidecar`].
+//! Checks workloads and pods, the default annotations of Namespaces, and autoscalers.
+//!
+//! The checks of a pod's annotations are shared with the injector, and live in [`crate::sidecar`]. This module gives
+//! each of their findings a rule and a position in the object.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,13 +30,15 @@ use crate::sidecar::options::Options;
 use crate::sidecar::pod::{Container, Pod, SIDECAR_NAME};
 use crate::sidecar::workload::Workload;
 
+/// Deprecated annotations, each with the fix to suggest.
 static DEPRECATED: [(&Annotation, &str); 3] = [
     (&key::APP_SSL, "replace it with dapr.io/app-protocol: https, or grpcs"),
     (&key::HTTP_MAX_REQUEST_SIZE, "use dapr.io/max-body-size"),
     (&key::HTTP_READ_BUFFER_SIZE, "use dapr.io/read-buffer-size"),
 ];
 
-/// With `namespace`, its default annotations and its service accounts count.
+/// Checks the annotations and the pod template of a workload or pod. If `namespace` is given, the default annotations
+/// of the Namespace and the token setting of the pod's ServiceAccount are taken into account.
 pub fn alone<'a>(report: &mut Report<'a>, namespace: Option<&Namespace<'a>>) {
     let object = report.object;
     let Some(layout) = Workload::of(object.json(), "").filter(|found| !found.is_made_by_another()) else { return };
@@ -70,6 +75,7 @@ pub fn alone<'a>(report: &mut Report<'a>, namespace: Option<&Namespace<'a>>) {
     }
 }
 
+/// Builds the pod that the workload would create, and runs the injector's checks on it.
 fn annotations_of_pod(
     report: &mut Report<'_>,
     layout: &Workload<'_>,
@@ -77,7 +83,7 @@ fn annotations_of_pod(
     namespace: Option<&Namespace<'_>>,
 ) {
     let mut json = layout.pod();
-    // Values that lack their quotes were reported.
+    // Unquoted numbers and booleans were already reported. Convert them to strings, so that the pod can be parsed.
     let values = json.pointer_mut("/metadata/annotations").and_then(Value::as_object_mut).into_iter().flatten();
     values.for_each(|(_, value)| *value = scalar(value).into_owned().into());
     let Ok(mut pod) = serde_json::from_value::<Pod>(json) else { return };
@@ -104,7 +110,8 @@ fn annotations_of_pod(
             add_finding(report, workload.template, &found);
         }
     }
-    // The injector has decided about a pod that has its sidecar.
+    // These checks assume a default installation. Skip them for a pod that has its sidecar, because the injector has
+    // already applied the real settings.
     if workload.sidecar().is_none() {
         for found in check_by_default(&pod, &Options::of(&pod)) {
             add_installed(report, workload, &found);
@@ -112,7 +119,9 @@ fn annotations_of_pod(
     }
 }
 
-/// What may still work is only a note: the installation may differ, and a sidecar that starts again finds a component.
+/// Adds a finding of `check_by_default`. One about a setting that may still work gets only the severity `Info`: the
+/// installation may differ from the default, and a sidecar that restarts does find a pluggable component that started
+/// late.
 fn add_installed(report: &mut Report<'_>, workload: AppWorkload<'_>, found: &PodFinding) {
     let annotations = &workload.template["metadata"]["annotations"];
     let at = annotations.get(&found.place).unwrap_or(annotations);
@@ -126,7 +135,8 @@ fn add_installed(report: &mut Report<'_>, workload: AppWorkload<'_>, found: &Pod
     }
 }
 
-/// The annotations of a Namespace are defaults for its pods. The injector ignores those that are invalid.
+/// Reports invalid `dapr.io/*` annotations of a Namespace. Such annotations are defaults for its pods, and the injector
+/// ignores invalid ones.
 pub fn defaults(report: &mut Report<'_>) {
     let annotations = &report.object.json()["metadata"]["annotations"];
     let own = NamespaceDefaults::of(report.object.json());
@@ -138,7 +148,8 @@ pub fn defaults(report: &mut Report<'_>) {
     }
 }
 
-/// The container of a pluggable component, which the injector adds to the pods that ask for it.
+/// Checks that a Component's annotation `dapr.io/component-container` is the JSON of a container. The injector adds
+/// that container to pods that ask for pluggable components.
 pub fn declared_container(report: &mut Report<'_>) {
     let at = report.object.annotation(key::COMPONENT_CONTAINER);
     if !text(at).is_empty() && serde_json::from_str::<Container>(text(at)).is_err() {
@@ -147,7 +158,8 @@ pub fn declared_container(report: &mut Report<'_>) {
     }
 }
 
-/// Gives a code and a place to a finding of the injector.
+/// Adds a finding of the injector's checks to the report, after choosing its rule and the field of `template` to point
+/// at.
 fn add_finding(report: &mut Report<'_>, template: &Value, found: &PodFinding) {
     let (annotations, spec) = (&template["metadata"]["annotations"], &template["spec"]);
     let field = found.place.strip_prefix("spec.").map(|field| spec.get(field));
@@ -183,14 +195,15 @@ fn add(report: &mut Report<'_>, rule: &'static Rule, at: &Value, found: &PodFind
     let severity = match found.problem {
         _ if found.effect.is_fatal() => Severity::Error,
         _ if found.effect == Effect::MayFail => Severity::Info,
-        // It may be the user's own.
+        // An unknown annotation that resembles none of Dapr's may be one that the user has defined.
         Problem::Unknown { nearest: None } => Severity::Info,
         _ => Severity::Warning,
     };
     report.add(draft.severity(severity).effect(found.effect.to_string()));
 }
 
-/// Containers need not declare their ports, so only a pod that declares others is reported.
+/// Reports a `dapr.io/app-port` that none of the app's containers declares. Declaring ports is optional, so a pod that
+/// declares none at all is not reported.
 fn declared_port(report: &mut Report<'_>, workload: AppWorkload<'_>) {
     let at = workload.annotation(&key::APP_PORT);
     let ports = workload.containers().filter(|container| container["name"] != SIDECAR_NAME);
@@ -203,6 +216,8 @@ fn declared_port(report: &mut Report<'_>, workload: AppWorkload<'_>) {
     }
 }
 
+/// Runs all checks of a workload or pod, including those that need other objects: its Secrets, its Configuration, its
+/// actor state store, and other workloads with the same app ID.
 pub fn together<'a>(report: &mut Report<'a>, namespace: &Namespace<'a>) {
     let object = report.object;
     let is_replica = object.kind() == Kind::Pod && object.json()["metadata"]["ownerReferences"][0].is_object();
@@ -237,7 +252,8 @@ pub fn together<'a>(report: &mut Report<'a>, namespace: &Namespace<'a>) {
     }
 }
 
-/// Versions of one app, as in a canary release, have the same repository.
+/// Whether two workloads run different programs, which is assumed if their app containers share no image name. Registry
+/// and tag are ignored, so two versions of one app, as in a canary release, count as the same program.
 fn is_another_program(one: AppWorkload<'_>, other: AppWorkload<'_>) -> bool {
     fn programs(workload: AppWorkload<'_>) -> impl Iterator<Item = &str> {
         let apps = workload.containers().filter(|container| container["name"] != SIDECAR_NAME);
@@ -248,6 +264,7 @@ fn is_another_program(one: AppWorkload<'_>, other: AppWorkload<'_>) -> bool {
     !ours.is_empty() && !theirs.is_empty() && ours.iter().all(|program| !theirs.contains(program))
 }
 
+/// Reports a running pod that asked for a sidecar and has none.
 fn running_pod(report: &mut Report<'_>, workload: AppWorkload<'_>) {
     let (object, json) = (workload.object, workload.object.json());
     let is_running = json["status"]["phase"] == "Running" && json["metadata"]["deletionTimestamp"].is_null();
@@ -260,14 +277,16 @@ fn running_pod(report: &mut Report<'_>, workload: AppWorkload<'_>) {
     }
 }
 
-/// The utilization of a pod is unknown if one of its containers has no request. A limit also sets the request.
+/// Reports an autoscaler that scales on CPU or memory utilization while the sidecar has no request for that resource.
+/// Kubernetes cannot compute a pod's utilization if one container lacks the request. A limit counts too, because the
+/// request defaults to it.
 pub fn autoscaler<'a>(report: &mut Report<'a>, namespace: &Namespace<'a>) {
     let spec = report.object.spec();
     let target = &spec["scaleTargetRef"];
     let target = namespace.get(Kind::of("apps/v1", text(&target["kind"])), text(&target["name"]));
     let Some(workload) = target.and_then(|target| namespace.workload(target)) else { return };
     report.apps.push(workload.id());
-    // A pod shows what the installation or a LimitRange adds.
+    // An existing pod also shows the requests that come from the installation's defaults or from a LimitRange.
     let pod = namespace.apps.get(workload.id()).and_then(|app| app.pod);
     let sidecar = pod.and_then(AppWorkload::sidecar);
     for at in items(&spec["metrics"]).iter().map(|metric| &metric["resource"]) {

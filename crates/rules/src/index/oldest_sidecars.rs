@@ -1,4 +1,5 @@
-//! Which running sidecars do not reload a kind of resource, and since when they run.
+//! Finds, for each kind of resource, the oldest running sidecars that do not hot-reload that kind. A resource that
+//! changed after such a sidecar became ready has not reached it.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +9,8 @@ use crate::json::{items, text};
 use crate::kind::Kind;
 use crate::sidecar::annotations::CONFIG;
 
-/// Sidecars before 1.18 know the first five kinds. With the feature `HotReload` they reload the first two.
+/// The kinds that sidecars load. The order matters: sidecars before 1.18 know only the first five, and with the feature
+/// `HotReload` they reload only the first two.
 const KINDS: [Kind; 7] = [
     Kind::Component,
     Kind::Subscription,
@@ -18,17 +20,20 @@ const KINDS: [Kind; 7] = [
     Kind::McpServer,
     Kind::WorkflowAccessPolicy,
 ];
-/// Stands for the scopes of a resource that has none.
+/// The key in `OldestSidecars` for the oldest sidecar of any app. It is used for resources without scopes.
 pub const ALL_APPS: &str = "";
 
-/// For each kind, the oldest sidecar that does not reload it: of each app, and for Configurations of each name.
+/// The oldest sidecar that does not reload a kind, by kind and app ID. For Configurations, the second part of the key
+/// is the name of the Configuration instead.
 #[derive(Default)]
 pub struct OldestSidecars<'a>(pub BTreeMap<(Kind, &'a str), Sidecar<'a>>);
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Sidecar<'a> {
-    /// By then it had read all resources. At its start it may still have waited for the control plane.
+    /// When the pod became ready, by which time the sidecar had read all resources. The pod's start time would be too
+    /// early, because the sidecar may then still have waited for the control plane.
     pub ready_since: &'a str,
+    /// Name of the pod.
     pub pod: &'a str,
 }
 
@@ -52,7 +57,8 @@ impl<'a> OldestSidecars<'a> {
     }
 }
 
-/// The kinds that the pod's sidecar reads only at its start. An image without a version counts as a new one.
+/// The kinds that the pod's sidecar reads only at its start. An image without a version in its tag counts as 1.18 or
+/// later. `None` if the pod has no sidecar, or if its Configuration is unknown.
 fn fixed_kinds(contents: &Contents, pod: AppWorkload<'_>) -> Option<&'static [Kind]> {
     pod.sidecar()?;
     let is_old = pod.sidecar_release().is_some_and(|release| release < [1, 18, 0]);

@@ -1,4 +1,5 @@
-//! The policies that Resiliencies define and use.
+//! Collects the timeouts, retry policies and circuit breakers that Resiliencies define, and the names that their
+//! targets use.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,13 +8,13 @@ use serde_json::Value;
 use crate::json::{entries, text};
 use crate::object::Object;
 
-/// Timeouts, retries or circuit breakers. Each has its own names.
+/// One family of policies: timeouts, retries or circuit breakers. The names of policies are separate for each family.
 pub struct Family {
-    /// Its field in `spec.policies`.
+    /// The field of `spec.policies` that defines policies of this family.
     pub list: &'static str,
-    /// Its field in a target.
+    /// The field with which a target names a policy of this family.
     pub field: &'static str,
-    /// The end of the names of its default policies.
+    /// The suffix in the names of the family's default policies, as in `DefaultAppRetryPolicy`.
     pub suffix: &'static str,
 }
 
@@ -22,6 +23,7 @@ pub const FAMILIES: [Family; 3] = [
     Family { list: "retries", field: "retry", suffix: "RetryPolicy" },
     Family { list: "circuitBreakers", field: "circuitBreaker", suffix: "CircuitBreakerPolicy" },
 ];
+/// Names of the default retry policies that apply to the messages that a pub/sub delivers to an app.
 const INBOUND_DEFAULTS: [&str; 4] = [
     "DefaultRetryPolicy",
     "DefaultComponentRetryPolicy",
@@ -29,13 +31,14 @@ const INBOUND_DEFAULTS: [&str; 4] = [
     "DefaultPubsubComponentInboundRetryPolicy",
 ];
 
-/// What one Resiliency defines and uses, or all those of a namespace together.
+/// The policies that are defined and used by one Resiliency, or by all Resiliencies of a namespace together.
 #[derive(Default)]
 pub struct Policies<'a> {
-    /// In the order of [`FAMILIES`].
+    /// The defined policies by name, with one map for each family in the order of [`FAMILIES`].
     pub defined: [BTreeMap<&'a str, &'a Value>; 3],
+    /// Names of the policies that any target refers to.
     pub used: BTreeSet<&'a str>,
-    /// Components with a retry policy for what they deliver.
+    /// Names of the Components whose target has an `inbound` retry policy, which applies to their calls to the app.
     inbound: BTreeSet<&'a str>,
 }
 
@@ -51,12 +54,13 @@ impl<'a> Policies<'a> {
         self.inbound.extend(retried.map(|(name, _)| name));
     }
 
+    /// Whether a retry policy, explicit or default, applies to the messages that this pub/sub delivers.
     pub fn retries_inbound(&self, pubsub: &str) -> bool {
         self.inbound.contains(pubsub) || INBOUND_DEFAULTS.iter().any(|name| self.defined[1].contains_key(name))
     }
 }
 
-/// Everything that names policies.
+/// All targets in a Resiliency's `spec`: apps, actor types, and the `inbound` and `outbound` parts of components.
 pub fn targets(spec: &Value) -> impl Iterator<Item = &Value> {
     let of = |kind| entries(&spec["targets"][kind]).map(|(_, target)| target);
     let components = of("components").flat_map(|target| [&target["inbound"], &target["outbound"]]);

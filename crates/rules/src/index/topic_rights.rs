@@ -1,4 +1,5 @@
-//! The scopes of the topics of a pub/sub.
+//! Decides to which topics a pub/sub Component lets an app subscribe, from its keys `allowedTopics`, `protectedTopics`
+//! and `subscriptionScopes`.
 
 use std::collections::BTreeSet;
 
@@ -10,20 +11,23 @@ const PLACEHOLDERS: [&str; 4] = ["{appID}", "{namespace}", "{podName}", "{uuid}"
 
 /// The topics to which a pub/sub lets apps subscribe.
 pub struct TopicRights<'a> {
-    /// Empty: all.
+    /// The topics in `allowedTopics`. If this is empty, all topics are allowed.
     pub allowed: BTreeSet<&'a str>,
-    /// These need an entry in `by_app`.
+    /// The topics in `protectedTopics`. An app may subscribe to one only if `subscriptionScopes` lists it for that app.
     protected: BTreeSet<&'a str>,
-    /// Apps with their topics. Each app that has an entry also has the empty topic.
+    /// The pairs of app ID and topic in `subscriptionScopes`. The extra pair `(app, "")` marks each app that has an
+    /// entry, even if that entry lists no topic.
     by_app: BTreeSet<(&'a str, &'a str)>,
-    /// The topics in any entry. `None` if the entries are unknown, and so may have every topic.
+    /// The topics that `subscriptionScopes` lists for any app. `None` if its value is unknown, for example because it
+    /// comes from a Secret, so that it may list any topic.
     scoped: Option<BTreeSet<&'a str>>,
 }
 
-/// The last patches of daprd that accept every wildcard and `topicsPattern`, as do all older minor versions.
+/// For each minor version, the last release of daprd that accepts every wildcard topic and `topicsPattern`. All older
+/// minor versions accept them too.
 const LAST_LENIENT: [[u32; 3]; 3] = [[1, 17, 20], [1, 18, 11], [1, 19, 2]];
 
-/// Whether this daprd refuses the wildcards and patterns that could reach a denied topic.
+/// Whether this release of daprd rejects wildcard topics and patterns that could match a denied topic.
 pub fn checks_wildcards(release: [u32; 3]) -> bool {
     LAST_LENIENT.iter().find(|last| last[..2] >= release[..2]).is_none_or(|last| release > *last)
 }
@@ -49,6 +53,7 @@ impl<'a> TopicRights<'a> {
         }
     }
 
+    /// Whether `subscriptionScopes` or `protectedTopics` forbids the app to subscribe to the topic.
     pub fn denies(&self, app: &str, topic: &str) -> bool {
         if self.by_app.contains(&(app, "")) {
             !self.by_app.contains(&(app, topic))
@@ -57,14 +62,15 @@ impl<'a> TopicRights<'a> {
         }
     }
 
-    /// Whether the topic is a wildcard that needs an entry, and lacks it for the app, or with `None` for every app.
+    /// Whether `topic` is a wildcard that daprd rejects, because the pub/sub has protected topics and
+    /// `subscriptionScopes` does not list the wildcard for `app`. With `None`, whether it is listed for no app at all.
     pub fn denies_wildcard(&self, app: Option<&str>, topic: &str) -> bool {
         let Some(scoped) = self.scoped.as_ref().filter(|_| !self.protected.is_empty()) else { return false };
         let is_listed = app.map_or_else(|| scoped.contains(topic), |app| self.by_app.contains(&(app, topic)));
         !is_listed && (topic.contains(['*', '#', '+', '>']) || topic.starts_with("$share/"))
     }
 
-    /// Whether a restriction of topics applies to the app, or with `None` to every app.
+    /// Whether any restriction of topics applies to `app`. With `None`, only restrictions that apply to all apps count.
     pub fn restricts(&self, app: Option<&str>) -> bool {
         !self.allowed.is_empty()
             || !self.protected.is_empty()

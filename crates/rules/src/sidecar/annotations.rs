@@ -1,5 +1,5 @@
-//! All annotations `dapr.io/*` of pods, as data. The reader, the checks, the tables in `docs/injector.md` and the
-//! property tests use this list.
+//! The table of all `dapr.io/*` annotations of pods, with their types, defaults and daprd flags. Parsing, the checks,
+//! the table in `docs/injector.md` and the property tests are all driven by it.
 
 use super::value_type::ValueType::{
     self, Addresses, Count, Duration, Flag, Host, Image, Int32, Integer, Mounts, Names, Port, PositiveDuration,
@@ -13,11 +13,12 @@ pub struct Annotation {
     pub value_type: ValueType,
     /// Default value; empty if there is none.
     pub default: &'static str,
-    /// Flag of daprd for the value; empty if there is none.
+    /// The daprd flag to which the value is passed; empty if there is none.
     pub flag: &'static str,
-    /// First releases of daprd with this flag; empty if 1.16.0 has it.
+    /// The first releases of daprd that have the flag, such as `1.18`, or `1.16.18, 1.17.12, 1.18.3` if it was
+    /// backported. Empty if 1.16.0 already has it.
     pub since: &'static str,
-    /// This annotation has an effect only if the other one is true.
+    /// Another annotation that must be true for this one to have an effect.
     pub switch: Option<&'static Annotation>,
     /// Text for the documentation.
     pub doc: &'static str,
@@ -147,13 +148,13 @@ pub fn parse_release(text: &str) -> Option<[u32; 3]> {
     Some([numbers.next()??, numbers.next()??, numbers.next().flatten().unwrap_or_default()])
 }
 
-/// Annotation of a Component: the container that serves it.
+/// The annotation in which a pluggable Component declares the container that serves it, as JSON.
 pub const COMPONENT_CONTAINER: &str = "dapr.io/component-container";
 
-/// Annotation of a pod that asked for a sidecar but got none. Contains the reason.
+/// The annotation that the injector puts on a pod that asked for a sidecar but got none. Its value is the reason.
 pub const SKIPPED: &str = "sidecar-injector.dapr.io/skipped";
 
-/// Names of old releases, and their successors.
+/// Annotations that only old releases of Dapr had, each with its successor if there is one.
 pub static RETIRED: [(&str, Option<&Annotation>); 6] = [
     ("dapr.io/id", Some(&APP_ID)),
     ("dapr.io/port", Some(&APP_PORT)),
@@ -163,14 +164,14 @@ pub static RETIRED: [(&str, Option<&Annotation>); 6] = [
     ("dapr.io/http-stream-request-body", None),
 ];
 
-/// Misspelt names differ from the intended one by at most this many letters.
+/// Max edit distance at which an unknown key counts as a misspelling of an annotation.
 const MAX_TYPOS: usize = 3;
 
 pub fn find(key: &str) -> Option<&'static Annotation> {
     ALL.iter().copied().find(|annotation| annotation.key == key)
 }
 
-/// The annotation with the most similar name, if one is similar enough. `key` is unknown.
+/// The annotation that the unknown `key` is probably a misspelling of, if any is similar enough.
 pub fn nearest(key: &str) -> Option<&'static Annotation> {
     let is_as_long = |annotation: &&&Annotation| annotation.key.len().abs_diff(key.len()) <= MAX_TYPOS;
     let near = ALL.iter().filter(is_as_long).map(|annotation| (strsim::osa_distance(annotation.key, key), *annotation));

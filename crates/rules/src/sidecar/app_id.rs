@@ -1,6 +1,7 @@
 //! Determines and checks the app id of a pod.
 //!
-//! The name of the Service, `<app-id>-dapr`, must be a valid DNS label. The error texts are upstream's.
+//! The operator names the app's Service `<app-id>-dapr`, which must be a valid DNS label. The error texts are the same
+//! as in upstream's injector.
 
 use super::annotations::APP_ID;
 use super::finding::shortened;
@@ -8,25 +9,25 @@ use super::pod::Pod;
 
 const MAX_LABEL: usize = 63;
 
-/// With `-dapr` appended it is still a DNS label, as the name of its Service must be.
+/// A validated app id. With `-dapr` appended it is still a DNS label, as the name of the app's Service must be.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SidecarAppId(String);
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum BadAppId {
-    /// Annotation and pod name are missing.
+    /// The pod has neither a `dapr.io/app-id` nor a name.
     #[error("value for the dapr.io/app-id annotation is empty")]
     Empty,
     #[error("invalid app id (input: '{id}', service: '{id}-dapr'): {reasons}")]
     NotALabel {
-        /// Truncated if it is long.
+        /// The invalid id, truncated if it is long.
         id: String,
         reasons: String,
     },
 }
 
 impl SidecarAppId {
-    /// Uses the annotation or, if that is empty, the pod's name.
+    /// Validates the pod's `dapr.io/app-id` or, if that is missing or empty, the pod's name.
     pub fn of(pod: &Pod) -> Result<Self, BadAppId> {
         match pod.annotation(APP_ID.key).filter(|id| !id.is_empty()).unwrap_or(&pod.metadata.name) {
             "" => Err(BadAppId::Empty),
@@ -55,7 +56,8 @@ fn too_long(id: &str) -> bool {
     id.len() + "-dapr".len() > MAX_LABEL
 }
 
-/// The id is also the value of a label, so it must not end with a dash.
+/// Whether the id consists of lower-case letters, digits and inner dashes. A dash at the end would be valid in the name
+/// of the Service, but the id is also the value of a pod label, where it is not.
 fn is_label(id: &str) -> bool {
     let legal = |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-';
     !id.starts_with('-') && !id.ends_with('-') && id.bytes().all(legal)

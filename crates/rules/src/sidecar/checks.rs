@@ -1,4 +1,5 @@
-//! Checks the annotations of a pod that gets a sidecar, each alone and all together.
+//! Checks a pod that asks for a sidecar: the value of each `dapr.io/*` annotation, and conflicts between annotations
+//! and the pod's spec, such as a port that is used twice.
 
 use std::collections::BTreeSet;
 
@@ -15,14 +16,14 @@ use super::{HTTP_PORT, PUBLIC_PORT, SOCKETS_PATH, SOCKETS_VOLUME, TOKEN_PATH};
 const PROFILING_PORT: i32 = 7777;
 /// daprd serves metrics on this port unless a flag disables them. The injector never sets that flag.
 const DEFAULT_METRICS_PORT: i32 = 9090;
-/// daprd's value for an interval or timeout that is not positive.
+/// The interval of app health checks that daprd uses if the configured one is not positive.
 const DEFAULT_INTERVAL_SECONDS: i32 = 5;
-/// Place of the finding about a pod without the token of its service account.
+/// The `place` of the finding about a pod that does not mount its service account token.
 pub const AUTOMOUNT: &str = "spec.automountServiceAccountToken";
-/// Where the clients of Kubernetes look for that token.
+/// Where Kubernetes clients look for the service account token.
 const API_TOKEN_PATH: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 
-/// Returns the problems of the pod.
+/// Returns the problems in the pod's annotations and spec, up to `MAX_FINDINGS`.
 pub fn check_pod(pod: &Pod, options: &Options<'_>) -> Vec<PodFinding> {
     let annotations = &pod.metadata.annotations;
     let each = annotations.iter().filter_map(|(key, value)| check_annotation(pod, key, value));
@@ -45,7 +46,7 @@ fn check_annotation(pod: &Pod, key: &str, value: &str) -> Option<PodFinding> {
         return Some(unknown(key));
     };
     if let Some(switch) = annotation.switch.filter(|switch| !Reader::new(pod).flag(switch)) {
-        // If the switch is set to false, the user knows that the annotation has no effect.
+        // Report only a missing switch. A user who has set it to false knows that the annotation has no effect.
         let is_forgotten = pod.annotation(switch.key).is_none();
         return is_forgotten.then(|| PodFinding::new(key, Problem::Unused { switch: switch.key }, Effect::Ignored));
     }
@@ -65,8 +66,8 @@ fn conflict(annotation: &Annotation, what: String, effect: Effect) -> PodFinding
     PodFinding::new(annotation.key, Problem::Conflict { what }, effect)
 }
 
-/// Two listeners use the same port, so one of them cannot start. daprd exits if the app has the port of one of its
-/// APIs, also where these have sockets instead.
+/// Reports ports that two listeners share, so that one of them cannot start. If the app's port equals the sidecar's
+/// HTTP or gRPC port, daprd exits, even if it serves those APIs on Unix sockets instead.
 fn ports(options: &Options<'_>) -> impl Iterator<Item = PodFinding> {
     let (app_port, apis) = (options.app.port, [HTTP_PORT, options.api.grpc_port]);
     let counts = |port| options.api.socket_path.is_none() || port == app_port;
@@ -94,6 +95,7 @@ fn ports(options: &Options<'_>) -> impl Iterator<Item = PodFinding> {
     })
 }
 
+/// Reports an app health check whose timeout is longer than its interval, which makes daprd exit.
 fn health_check(options: &Options<'_>) -> Option<PodFinding> {
     let check = options.app.health_check.as_ref()?;
     let seconds = if check.interval_seconds > 0 { check.interval_seconds } else { DEFAULT_INTERVAL_SECONDS };
@@ -114,7 +116,7 @@ fn mounts(pod: &Pod, options: &Options<'_>) -> impl Iterator<Item = PodFinding> 
             let what = format!("volume {} in the pod", quoted(volume));
             return Some(PodFinding::new(annotation.key, Problem::Missing { what }, Effect::Ignored));
         }
-        // Kubernetes requires a path, and takes a space before it for a part of it.
+        // Kubernetes rejects an empty mount path, and treats a leading space as part of the path.
         if path.is_empty() || path.starts_with(char::is_whitespace) {
             let effect = if path.is_empty() { Effect::Refused } else { Effect::Fails };
             let problem = Problem::malformed(&format!("{volume}:{path}"), "volume:/path");
@@ -126,7 +128,8 @@ fn mounts(pod: &Pod, options: &Options<'_>) -> impl Iterator<Item = PodFinding> 
     })
 }
 
-/// A container that has another volume at the path of the sockets does not get them, and the sidecar has no ports.
+/// Reports app containers that already mount another volume at `dapr.io/unix-domain-socket-path`. Such a container
+/// cannot reach the sidecar: it does not get the sockets, and the sidecar's APIs then have no TCP ports.
 fn sockets(pod: &Pod, options: &Options<'_>) -> impl Iterator<Item = PodFinding> {
     let path = options.api.socket_path;
     let apps = pod.spec.containers.iter().filter(move |container| !options.components.has(&container.name));
@@ -148,7 +151,8 @@ fn component_names(pod: &Pod, options: &Options<'_>) -> impl Iterator<Item = Pod
     })
 }
 
-/// One invalid quantity makes all four annotations ineffective, and is reported by itself.
+/// Reports a CPU or memory request of the sidecar that exceeds its limit. Nothing is reported if one of the four
+/// quantities is invalid, because all four are then ignored, and the invalid one has its own finding.
 fn limits(options: &Options<'_>) -> impl Iterator<Item = PodFinding> {
     let container = &options.container;
     let pairs = [
@@ -165,14 +169,16 @@ fn limits(options: &Options<'_>) -> impl Iterator<Item = PodFinding> {
     })
 }
 
-/// Pods of a DaemonSet run on different nodes.
+/// Reports `hostNetwork`, with which two sidecars on one node compete for the same ports. Pods of a DaemonSet are
+/// exempt, because they run on different nodes.
 fn host_network(pod: &Pod) -> Option<PodFinding> {
     let what = "only one such pod can run on a node, because the sidecar uses the node's ports".to_owned();
     let is_risky = pod.spec.host_network && !pod.is_owned_by("DaemonSet");
     is_risky.then(|| PodFinding::new("spec.hostNetwork", Problem::Conflict { what }, Effect::Fails))
 }
 
-/// Some nodes can resolve the names of the cluster.
+/// Reports a `hostNetwork` pod that uses the node's DNS, where the names of the control plane's Services are usually
+/// unknown. The effect is only `MayFail`, because some nodes do resolve them.
 fn dns_of_node(pod: &Pod) -> Option<PodFinding> {
     let policy = pod.spec.dns_policy.as_ref().map(|policy| policy.get().trim_matches('"'));
     (pod.spec.host_network && !matches!(policy, Some("ClusterFirstWithHostNet" | "None"))).then(|| {
@@ -182,7 +188,8 @@ fn dns_of_node(pod: &Pod) -> Option<PodFinding> {
     })
 }
 
-/// Many programs use the same default. A container may also declare the port on behalf of the sidecar.
+/// Reports an app container that declares the sidecar's metrics port, whose default of 9090 many programs share. A port
+/// with `dapr` in its name is skipped, because a container may declare it on behalf of the sidecar.
 fn declared_metrics_port(pod: &Pod, options: &Options<'_>) -> Option<PodFinding> {
     let port =
         Some(options.signals.metrics_port).filter(|port| options.signals.metrics && *port != options.app.port)?;
@@ -200,7 +207,8 @@ fn declared_metrics_port(pod: &Pod, options: &Options<'_>) -> Option<PodFinding>
     Some(conflict(&key::METRICS_PORT, what, Effect::MayFail))
 }
 
-/// The built-in secret store needs credentials for the API server, which the user may also give to the sidecar alone.
+/// Reports a pod without a service account token whose sidecar needs one for the built-in Kubernetes secret store.
+/// Nothing is reported if annotations give the sidecar its own credentials, by a volume mount or `KUBECONFIG`.
 fn service_account_token(pod: &Pod, options: &Options<'_>) -> Option<PodFinding> {
     let container = &options.container;
     let mut mounts = [container.mounts, container.mounts_rw].into_iter().flat_map(env_list::mounts).flatten();
@@ -210,7 +218,8 @@ fn service_account_token(pod: &Pod, options: &Options<'_>) -> Option<PodFinding>
     missing_token(pod).filter(|_| is_needed)
 }
 
-/// The same for a pod that has its sidecar. A later webhook may have turned the token off.
+/// Reports an already injected sidecar that needs the service account token for its built-in secret store, but does not
+/// get it. A later webhook may have turned off `automountServiceAccountToken` after the injection.
 pub fn token_of_sidecar(pod: &Pod) -> Option<PodFinding> {
     let sidecar = pod.all_containers().find(|container| container.name == super::pod::SIDECAR_NAME)?;
     let has_own =

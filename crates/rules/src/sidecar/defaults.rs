@@ -1,5 +1,6 @@
-//! Default values of annotations that a pod lacks: from its Namespace, or else from the installation. If neither has
-//! one, the default of the table in [`annotations`] applies.
+//! Default values for the annotations that a pod does not set. They come from the annotations of its Namespace, or else
+//! from the settings of the Dapr installation. If neither has a value, the default in the table of [`annotations`]
+//! applies.
 
 use std::collections::BTreeMap;
 
@@ -9,13 +10,14 @@ use super::annotations::{self, APP_ID, ENABLED, SERVICE_ANNOTATIONS};
 use super::finding::{Effect, MAX_FINDINGS, PodFinding, Problem, shortened};
 use super::pod::Pod;
 
-/// Size limit for the defaults of one Namespace, because they are cached for thousands.
+/// Max total size of one Namespace's defaults, in bytes, because the injector may cache those of thousands of
+/// Namespaces.
 const MAX_BYTES: usize = 16 << 10;
 
 /// Defaults from the annotations of a Namespace.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct NamespaceDefaults {
-    /// Annotation keys include `dapr.io/`.
+    /// The valid defaults, by the annotation's full key including `dapr.io/`.
     values: BTreeMap<String, String>,
     /// Problems with annotations that are not valid defaults.
     findings: Vec<PodFinding>,
@@ -28,7 +30,7 @@ pub struct Defaults<'a> {
     installation: &'a BTreeMap<String, String>,
 }
 
-/// Returns why `value` cannot be the default of the annotation `key`.
+/// Returns why `value` cannot be the default of the annotation `key`, or `None` if it can.
 pub fn default_problem(key: &str, value: &str) -> Option<Problem> {
     let Some(annotation) = annotations::find(key) else {
         return Some(Problem::Unknown { nearest: annotations::nearest(key).map(|nearest| nearest.key) });
@@ -40,12 +42,12 @@ pub fn default_problem(key: &str, value: &str) -> Option<Problem> {
 }
 
 impl NamespaceDefaults {
-    /// `namespace`: JSON of the Namespace. Returns `None` if it has no annotations of Dapr.
+    /// Reads the defaults from the JSON of a Namespace. Returns `None` if it has no `dapr.io/*` annotations.
     pub fn of(namespace: &Value) -> Option<Self> {
         let annotations = namespace["metadata"]["annotations"].as_object()?;
         let mut found = Self::default();
         for (key, value) in annotations.iter().filter(|(key, _)| key.starts_with("dapr.io/")) {
-            // The search for a similar name is not free.
+            // Once there are enough findings, skip unknown keys, because each costs a search for a similar name.
             if found.findings.len() >= MAX_FINDINGS && annotations::find(key).is_none() {
                 continue;
             }
@@ -74,6 +76,7 @@ impl<'a> Defaults<'a> {
         Self { namespace, installation }
     }
 
+    /// Adds the default of each annotation that the pod does not set.
     pub fn fill(&self, pod: &mut Pod) {
         for (key, value) in self.nearest_first() {
             pod.metadata.annotations.entry(key.clone()).or_insert_with(|| value.clone());
@@ -89,6 +92,7 @@ impl<'a> Defaults<'a> {
         self.namespace.map(|namespace| namespace.findings.as_slice()).unwrap_or_default()
     }
 
+    /// All defaults in the order of precedence: first the Namespace's, then the installation's.
     fn nearest_first(&self) -> impl Iterator<Item = (&'a String, &'a String)> {
         self.namespace.into_iter().flat_map(|namespace| &namespace.values).chain(self.installation)
     }

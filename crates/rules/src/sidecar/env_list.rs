@@ -1,6 +1,7 @@
-//! Parses the lists in `dapr.io/env`, `dapr.io/env-from-secret` and the annotations for mounts.
+//! Parses the comma-separated lists in `dapr.io/env`, `dapr.io/env-from-secret` and `dapr.io/volume-mounts(-rw)`.
 //!
-//! A comma starts a new variable only if `NAME=` follows. Otherwise it belongs to the value.
+//! In a list of environment variables, a comma starts a new variable only if `NAME=` follows. Otherwise it belongs to
+//! the value, so `A=1,B=x,y` sets `B` to `x,y`.
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Entry<'a> {
@@ -11,7 +12,8 @@ pub struct Entry<'a> {
 }
 
 impl Entry<'_> {
-    /// Whether a part of `NAME=secret:key` is empty, as after a template whose value is unset.
+    /// Whether the name, the Secret or the key in `NAME=secret:key` is empty, as happens when a template renders an
+    /// unset value.
     pub fn lacks_a_part(&self) -> bool {
         self.name.is_empty() || secret_source(self.value).is_some_and(|it| it.secret.is_empty() || it.key.is_empty())
     }
@@ -23,17 +25,18 @@ pub struct SecretSource<'a> {
     pub key: &'a str,
 }
 
-/// The parts of the list, also those without `=`.
+/// Splits a list of variables into its trimmed parts, including malformed ones without `=`.
 pub fn parts(list: &str) -> impl Iterator<Item = &str> {
     split(list).into_iter().map(str::trim)
 }
 
-/// Skips parts without `=`.
+/// Parses a list of variables into names and values. Parts without `=` are skipped.
 pub fn entries(list: &str) -> Vec<Entry<'_>> {
     parts(list).filter_map(|part| part.split_once('=')).map(|(name, value)| Entry { name, value }).collect()
 }
 
-/// Parses `secret:key`, or a single name for both. Returns `None` if there is more than one `:`.
+/// Parses `secret:key`, or a single name that is both the Secret and the key. Returns `None` if there is more than one
+/// `:`.
 pub fn secret_source(value: &str) -> Option<SecretSource<'_>> {
     let value = value.trim();
     match value.split_once(':') {
@@ -65,7 +68,7 @@ fn split(list: &str) -> Vec<&str> {
     parts
 }
 
-/// Returns the length of optional spaces, an identifier and `=` at the start of `text`.
+/// If `text` starts with `NAME=`, possibly after whitespace, returns the number of bytes up to and including the `=`.
 fn new_name(text: &str) -> Option<usize> {
     let name = text.trim_start_matches([' ', '\t', '\n', '\r', '\x0c']);
     let end = name.find(|c: char| !c.is_ascii_alphanumeric() && c != '_')?;

@@ -1,19 +1,19 @@
 //! Problems that the injector finds in a pod that asks for a sidecar.
 //!
-//! A finding never changes the patch. Its text becomes a warning for the user. [`Effect`] orders the findings, is a
-//! label of the metric, and determines the exit code of `explain`.
+//! A finding never changes how the pod is patched; it only becomes a warning for the user. Its [`Effect`] sorts the
+//! warnings, is a label of the metric `dapr_injector_findings`, and determines the exit code of `injector explain`.
 
 use std::borrow::Cow;
 use std::fmt;
 
-/// Limit of findings about one pod or Namespace. Normal ones have a few.
+/// Max number of findings about one pod or Namespace. Real objects have only a few.
 pub const MAX_FINDINGS: usize = 32;
-/// Longer texts of users are truncated in messages.
+/// Max number of characters of a user's text that a message repeats.
 const MAX_SHOWN: usize = 100;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PodFinding {
-    /// Key of an annotation, field of the pod, or name of a Component.
+    /// What the finding is about, such as the key of an annotation, a field of the pod, or a Component.
     pub place: String,
     pub problem: Problem,
     pub effect: Effect,
@@ -46,34 +46,37 @@ pub enum Problem {
     /// Only old releases had this annotation.
     #[error("is no longer an annotation of Dapr{}", did_you_mean(*successor))]
     Retired { successor: Option<&'static str> },
-    /// The user is not allowed to have sidecars injected.
+    /// The user who creates the pod is not allowed to have sidecars injected.
     #[error("may not have sidecars injected; {}", how_to_allow(entry.as_deref()))]
     Unlisted {
-        /// Entry that would allow it: `namespace:name` of the service account, in quotes.
+        /// The entry for `allowedServiceAccounts` that would allow the user: `namespace:name`, in quotes. `None` if the
+        /// user is not a service account.
         entry: Option<String>,
     },
 }
 
-/// Consequence of a finding, from worst to least.
+/// The consequence of a finding. The variants are ordered from the most to the least severe.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Effect {
     /// The pod starts without a sidecar.
     Bare,
+    /// The API server rejects the pod.
     Refused,
+    /// The sidecar exits at its start.
     Exits,
-    /// The Job does not end by itself.
+    /// The Job never completes, because its sidecar keeps running.
     Hangs,
     /// The setting does not work as intended.
     Fails,
-    /// The value is interpreted as this one.
+    /// The invalid value is interpreted as the one given here.
     ReadAs(String),
     Ignored,
-    /// It works only in an unusual setup.
+    /// The sidecar may fail to start, depending on things that the check cannot see, such as the node's DNS.
     MayFail,
 }
 
 impl Effect {
-    /// Value of the label `effect`.
+    /// Value of the metric label `effect`.
     pub fn name(&self) -> &'static str {
         match self {
             Self::Bare => "bare",
@@ -87,7 +90,7 @@ impl Effect {
         }
     }
 
-    /// Whether the pod starts without a working sidecar.
+    /// Whether the app ends up without a running sidecar: none is injected, the pod is rejected, or the sidecar exits.
     pub fn is_fatal(&self) -> bool {
         matches!(self, Self::Bare | Self::Refused | Self::Exits)
     }
@@ -121,7 +124,7 @@ impl PodFinding {
 }
 
 impl Problem {
-    /// Value of the label `problem`.
+    /// Value of the metric label `problem`.
     pub fn name(&self) -> &'static str {
         match self {
             Self::Malformed { .. } => "malformed",
@@ -149,7 +152,7 @@ pub fn shortened(text: &str) -> Cow<'_, str> {
     cut(text, MAX_SHOWN)
 }
 
-/// Truncates `text` to `most` characters. The last one is then an ellipsis.
+/// Truncates `text` to at most `most` characters. If it was longer, the last character of the result is an ellipsis.
 pub fn cut(text: &str, most: usize) -> Cow<'_, str> {
     match text.char_indices().nth(most) {
         None => text.into(),

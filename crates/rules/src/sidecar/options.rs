@@ -1,6 +1,7 @@
-//! The settings of a sidecar, from the annotations of its pod.
+//! The settings of a sidecar as typed values, read from the annotations of its pod.
 //!
-//! They are grouped by purpose. The order of flags, variables and mounts is determined where these are created.
+//! The settings are grouped by purpose. Their order here does not affect the order of the sidecar's flags, variables
+//! and mounts, which the injector determines when it builds the container.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +15,7 @@ pub struct Options<'a> {
     pub api: ApiOptions<'a>,
     pub signals: SignalOptions<'a>,
     pub lifecycle: LifecycleOptions<'a>,
-    /// Addresses of the control plane, and requests to it.
+    /// Addresses of control plane services, and settings for the sidecar's requests to them.
     pub control: ControlOptions<'a>,
     pub container: ContainerOptions<'a>,
     pub components: ComponentOptions<'a>,
@@ -41,6 +42,7 @@ pub struct HealthCheck<'a> {
     pub threshold: i32,
 }
 
+/// Ports, addresses and size limits of the sidecar's own APIs.
 #[derive(Debug, Clone)]
 pub struct ApiOptions<'a> {
     pub grpc_port: i32,
@@ -55,6 +57,7 @@ pub struct ApiOptions<'a> {
     pub disable_init_endpoints: Option<&'a str>,
 }
 
+/// Observability of the sidecar: logs, profiling and metrics.
 #[derive(Debug, Clone)]
 pub struct SignalOptions<'a> {
     pub log_level: &'a str,
@@ -70,7 +73,8 @@ pub struct LifecycleOptions<'a> {
     pub block_shutdown_duration: Option<&'a str>,
     pub liveness: ProbeTimes,
     pub readiness: ProbeTimes,
-    /// Seconds for a native sidecar to start. If it is 0, the app does not wait.
+    /// Seconds that the startup probe gives a native sidecar to start, while the app's containers wait. With 0 there is
+    /// no such probe, and they do not wait.
     pub startup_threshold: i32,
 }
 
@@ -108,14 +112,17 @@ pub struct ContainerOptions<'a> {
     pub mounts: &'a str,
     pub mounts_rw: &'a str,
     pub debug_port: Option<i32>,
+    /// Whether to inject a native sidecar. `None` leaves that to the installation.
     pub native: Option<bool>,
 }
 
+/// Settings for pluggable components, which run as further containers of the pod.
 #[derive(Debug, Clone)]
 pub struct ComponentOptions<'a> {
-    /// Containers of the pod.
+    /// Names of the pod's own containers that are pluggable components.
     pub names: BTreeSet<&'a str>,
     pub sockets_folder: Option<&'a str>,
+    /// Whether to add the containers that the Components of the namespace declare.
     pub inject: bool,
 }
 
@@ -133,7 +140,7 @@ impl<'a> Options<'a> {
         }
     }
 
-    /// Value of `APP_PROTOCOL` for the app; `None` for unknown protocols.
+    /// Value of the environment variable `APP_PROTOCOL` in the app's containers. `None` for an unknown protocol.
     pub fn app_protocol(&self) -> Option<&'static str> {
         let tls = |plain, secure| Some(if self.app.ssl { secure } else { plain });
         match self.app.protocol.to_lowercase().as_str() {

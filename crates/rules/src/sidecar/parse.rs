@@ -1,4 +1,4 @@
-//! Parses annotations and environment variables exactly as upstream.
+//! Parses the values of annotations and environment variables exactly as upstream's Go injector does.
 //!
 //! Invalid text gives `None` or false; the caller decides whether to warn.
 
@@ -15,7 +15,7 @@ pub fn parse_int(text: &str) -> Option<i64> {
     text.parse().ok()
 }
 
-/// Upstream stores some numbers in 32 bits.
+/// Truncates to the low 32 bits, as upstream's injector does for the numbers that it stores as `int32`.
 #[expect(clippy::cast_possible_truncation, reason = "upstream keeps the low 32 bits")]
 pub fn low_bits(wide: i64) -> i32 {
     wide as i32
@@ -26,7 +26,8 @@ pub fn clean_address(text: &str) -> &str {
     text.trim_matches(['"', '\'']).trim()
 }
 
-/// Renames fields to the names in `known`, ignoring case, like Go's JSON decoder.
+/// Renames each field that matches a name in `known`, ignoring case, to that spelling. This imitates Go's JSON decoder,
+/// which ignores the case of field names.
 pub fn canonical_names(fields: Map<String, Value>, known: &[&str]) -> Map<String, Value> {
     let canonical = |name: String| {
         known.iter().find(|known| known.eq_ignore_ascii_case(&name)).map_or(name, |known| (*known).to_owned())

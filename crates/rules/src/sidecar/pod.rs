@@ -1,4 +1,5 @@
-//! The fields of a pod that the injector reads. All others may have any form and stay unchanged.
+//! A partial model of a pod, with only the fields that the injector reads. All other fields are skipped when parsing,
+//! so they may have any shape.
 
 use std::borrow::Borrow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -8,7 +9,7 @@ use literals::is_truthy;
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 
-/// Name by which the control plane and the CLI recognise the sidecar.
+/// Name of the sidecar's container, by which the control plane and the CLI recognize it.
 pub const SIDECAR_NAME: &str = "daprd";
 
 #[derive(Debug, Clone, Default, Deserialize)]
@@ -23,10 +24,10 @@ pub struct Pod {
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Metadata {
-    /// Empty if the API server generates the name.
+    /// The pod's name. Empty if the API server is to generate it from `generateName`.
     #[serde(deserialize_with = "or_null")]
     pub name: String,
-    /// Keys include `dapr.io/`.
+    /// All annotations of the pod, by their full key, such as `dapr.io/app-id`.
     #[serde(deserialize_with = "or_null")]
     pub annotations: BTreeMap<String, String>,
     #[serde(deserialize_with = "or_null")]
@@ -47,7 +48,7 @@ pub struct Owner {
     pub name: String,
     #[serde(deserialize_with = "or_null")]
     pub uid: String,
-    /// Whether it is the controller that creates and deletes the pod.
+    /// Whether this owner is the pod's controller, which creates and deletes it.
     #[serde(deserialize_with = "or_null")]
     pub controller: bool,
 }
@@ -96,17 +97,18 @@ pub struct Container {
 }
 
 impl Container {
-    /// Those that it declares; none if they have another form.
+    /// The ports that the container declares. Empty if the field `ports` is missing or malformed.
     pub fn ports(&self) -> Vec<ContainerPort> {
         self.ports.as_ref().and_then(|ports| serde_json::from_str(ports.get()).ok()).unwrap_or_default()
     }
 
-    /// Whether its command line contains this word, which needs no escapes in JSON.
+    /// Whether `command` or `args` contains `word` as a substring. This searches the raw JSON, so `word` must have no
+    /// characters that JSON escapes.
     pub fn mentions(&self, word: &str) -> bool {
         self.command.iter().chain(&self.args).any(|words| words.get().contains(word))
     }
 
-    /// Whether another volume is mounted at `path`, where `volume` belongs.
+    /// Whether the container mounts some other volume at `path`, and does not mount `volume` anywhere.
     pub fn has_other_volume_at(&self, path: &str, volume: &str) -> bool {
         let mounts = &self.volume_mounts;
         mounts.iter().any(|mount| mount.mount_path == path) && mounts.iter().all(|mount| mount.name != volume)
@@ -141,17 +143,18 @@ pub struct Mount {
 pub enum Os {
     Linux,
     Windows,
-    /// Not specified, or another one.
+    /// The pod names no operating system, or one that is neither Linux nor Windows.
     Unknown,
 }
 
-/// As everywhere in Kubernetes, `null` means the same as a missing field.
+/// A `deserialize_with` function that reads `null` as the default value, because Kubernetes treats `null` like a
+/// missing field.
 pub fn or_null<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(from: D) -> Result<T, D::Error> {
     Ok(Option::deserialize(from)?.unwrap_or_default())
 }
 
 impl Pod {
-    /// `key` includes `dapr.io/`.
+    /// The value of an annotation. `key` is the full key, such as `dapr.io/app-id`.
     pub fn annotation(&self, key: &str) -> Option<&str> {
         self.metadata.annotations.get(key).map(String::as_str)
     }
@@ -165,7 +168,7 @@ impl Pod {
         }
     }
 
-    /// First the containers, then the init containers.
+    /// All containers of the pod: first the ordinary ones, then the init containers.
     pub fn all_containers(&self) -> impl Iterator<Item = &Container> {
         self.spec.containers.iter().chain(&self.spec.init_containers)
     }
@@ -189,14 +192,15 @@ impl Pod {
 pub enum Enabled {
     /// `true`, ignoring case.
     Yes,
-    /// A value that the operator interprets as true, but the injector does not.
+    /// A value such as `yes` or `1`, which the operator interprets as true, but the injector does not.
     Almost(String),
     /// Missing, or any other value.
     No,
 }
 
 impl Enabled {
-    /// Reads only this annotation, because a pod without a sidecar may have any form.
+    /// Reads `dapr.io/enabled` from the JSON of a pod. Nothing else is parsed, because a pod that asks for no sidecar
+    /// must be accepted whatever its other fields contain.
     pub fn of(json: &RawValue) -> serde_json::Result<Self> {
         let head: Head = serde_json::from_str(json.get())?;
         let value = head.metadata.annotations.enabled;
@@ -209,7 +213,8 @@ impl Enabled {
 }
 
 impl Owner {
-    /// The pod's controller. Reads no other field, because the pod is not validated yet.
+    /// The owner reference with `controller: true` in the JSON of a pod. Nothing else is parsed, because the pod is not
+    /// validated yet.
     pub fn controller_of(json: &RawValue) -> Option<Self> {
         #[derive(Default, Deserialize)]
         #[serde(default)]
@@ -228,6 +233,7 @@ impl Owner {
     }
 }
 
+/// A pod reduced to its annotation `dapr.io/enabled`.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Head {

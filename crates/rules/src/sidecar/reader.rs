@@ -1,5 +1,5 @@
-//! Reads annotations as typed values. As in upstream, an invalid value counts as missing or as another value;
-//! [`checks`](super::checks) reports it.
+//! Reads a pod's annotations as typed values, and never fails. As in upstream's injector, an invalid integer counts as
+//! missing and an invalid boolean as false. [`checks`](super::checks) reports such values separately.
 
 use literals::is_truthy;
 
@@ -15,47 +15,48 @@ impl<'a> Reader<'a> {
         Self(pod)
     }
 
-    /// May be empty. `None` if the annotation is missing.
+    /// The annotation's value, which may be empty. `None` if the annotation is missing.
     pub fn opt_text(self, annotation: &Annotation) -> Option<&'a str> {
         self.0.annotation(annotation.key)
     }
 
-    /// The value or the default.
+    /// The annotation's value, or its default if it is missing.
     pub fn text(self, annotation: &Annotation) -> &'a str {
         self.opt_text(annotation).unwrap_or(annotation.default)
     }
 
-    /// `None` if the value is missing or empty.
+    /// The annotation's value. `None` if it is missing or empty.
     pub fn non_empty(self, annotation: &Annotation) -> Option<&'a str> {
         self.opt_text(annotation).filter(|value| !value.is_empty())
     }
 
-    /// An address without surrounding quotes and spaces. May be empty.
+    /// The annotation's value without surrounding quotes and spaces, which may be empty. `None` if the annotation is
+    /// missing.
     pub fn opt_address(self, annotation: &Annotation) -> Option<&'a str> {
         self.opt_text(annotation).map(clean_address)
     }
 
-    /// `None` if the annotation is missing.
+    /// The annotation as a boolean. `None` if it is missing.
     pub fn opt_flag(self, annotation: &Annotation) -> Option<bool> {
         self.opt_text(annotation).map(is_truthy)
     }
 
-    /// The value or the default.
+    /// The annotation as a boolean, or its default if it is missing.
     pub fn flag(self, annotation: &Annotation) -> bool {
         is_truthy(self.text(annotation))
     }
 
-    /// `None` if the annotation is missing or no integer.
+    /// The annotation as an integer. `None` if it is missing or not an integer.
     pub fn opt_integer(self, annotation: &Annotation) -> Option<i64> {
         parse_int(self.opt_text(annotation)?)
     }
 
-    /// The value or the default.
+    /// The annotation as an integer, or its default if it is missing or not an integer.
     pub fn integer(self, annotation: &Annotation) -> i64 {
         self.opt_integer(annotation).or_else(|| parse_int(annotation.default)).unwrap_or_default()
     }
 
-    /// The low 32 bits of the integer, or the default.
+    /// Like [`Self::integer`], but truncated to the low 32 bits.
     pub fn int32(self, annotation: &Annotation) -> i32 {
         low_bits(self.integer(annotation))
     }

@@ -1,6 +1,7 @@
-//! Types of annotation values, and the problems that a value can have.
+//! The types of annotation values, and the validation of a value against its type.
 //!
-//! Problems are only reported. An invalid value is still used as upstream uses it.
+//! Validation only produces warnings. The injector still treats an invalid value as upstream does: it ignores the
+//! value, or passes it on to daprd.
 
 use std::ops::RangeInclusive;
 
@@ -15,19 +16,20 @@ use super::parse::parse_int;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ValueType {
     Text,
+    /// A boolean.
     Flag,
     Integer,
     /// An integer of which upstream uses the low 32 bits.
     Int32,
-    /// Likewise, for a field of the container that must not be negative.
+    /// Like `Int32`, but must not be negative, because it goes into a field of the sidecar's probes.
     Count,
-    /// 0 means none.
+    /// A port of the app, where 0 means that it has none.
     Port,
-    /// A port that the sidecar's container declares.
+    /// A port that the sidecar's container declares, so Kubernetes requires 1 to 65535.
     SidecarPort,
     /// One of these words, ignoring case.
     Word(&'static [&'static str]),
-    /// A list of these words, ignoring case.
+    /// A comma-separated list of these words, ignoring case.
     Words(&'static [&'static str]),
     /// A Go duration, which is passed to daprd unchanged.
     Duration,
@@ -41,24 +43,28 @@ pub enum ValueType {
     Host,
     /// IP addresses, separated by commas.
     Addresses,
+    /// Environment variables, such as `A=1,B=2`.
     Variables,
+    /// Environment variables from Secrets, such as `A=secret:key`.
     SecretVariables,
     /// Volumes and their mount paths.
     Mounts,
+    /// Names of containers, separated by commas.
     Names,
     /// Name of a Secret.
     Secret,
     Image,
-    /// Type of a seccomp profile without further fields.
+    /// A type of seccomp profile that needs no further fields: `RuntimeDefault` or `Unconfined`.
     Profile,
 }
 
 const PORT: &str = "a port (1 to 65535)";
 const PROFILES: [&str; 2] = ["RuntimeDefault", "Unconfined"];
+/// The values that are taken to mean false on purpose. Any other value that is not true gets a warning.
 const NO: [&str; 7] = ["", "n", "no", "false", "f", "off", "0"];
 
 impl ValueType {
-    /// Name in the documentation.
+    /// How the table of annotations in docs/injector.md describes this type.
     pub fn name(self) -> String {
         match self {
             Self::Text | Self::Secret | Self::Host => "text".to_owned(),
@@ -129,7 +135,8 @@ fn int32(value: &str) -> Result<i32, (Problem, Effect)> {
     })
 }
 
-/// `effect`: of a number outside of `range`.
+/// Checks that `value` is an integer within `range`. `wanted` describes the range for the message, and `effect` is the
+/// consequence of a number outside of it.
 fn number(value: &str, range: &RangeInclusive<i32>, wanted: &str, effect: Effect) -> Option<(Problem, Effect)> {
     match int32(value) {
         Ok(number) => (!range.contains(&number)).then(|| (Problem::malformed(value, wanted), effect)),
@@ -153,7 +160,8 @@ fn positive(value: &str) -> Option<(Problem, Effect)> {
     time.is_none().then(|| (Problem::malformed(value, "a duration above 0"), Effect::Exits))
 }
 
-/// daprd accepts whole numbers of bytes, and fractions only with a decimal unit: `1.5M`, but not `1.5Mi` or `1.0`.
+/// Checks a size in bytes. daprd accepts only whole numbers of bytes, and a decimal point only with a decimal unit:
+/// `1.5M`, but not `1.5Mi` or `1.0`.
 fn size(value: &str) -> Option<(Problem, Effect)> {
     let is_whole = !value.contains('.') || value.ends_with(['k', 'M', 'G', 'T', 'P', 'E']);
     let is_size = value.is_empty() || is_whole && quantity::parse(value).is_ok_and(|bytes| bytes.fract() == 0.0);
@@ -179,7 +187,7 @@ fn is_host(address: &str) -> bool {
     is_in_brackets || !address.contains(|c: char| c == ':' || c.is_whitespace())
 }
 
-/// daprd skips addresses that it cannot listen on, and exits if none is left.
+/// Checks a list of listen addresses. daprd skips those that it cannot listen on, and exits if none is left.
 fn addresses(list: &str) -> Option<(Problem, Effect)> {
     let (usable, unusable): (Vec<&str>, Vec<&str>) = list.split(',').partition(|address| is_host(address));
     let effect = if usable.is_empty() { Effect::Exits } else { Effect::Fails };

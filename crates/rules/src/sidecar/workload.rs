@@ -1,4 +1,5 @@
-//! Workloads, and the pods that they create.
+//! Finds the pod template in a workload of any kind, and derives the pod that its controller would create. Also detects
+//! annotations that are on the workload instead of its template, and a misspelt `dapr.io/enabled`.
 
 use literals::is_truthy;
 use serde_json::{Map, Value, json};
@@ -6,19 +7,19 @@ use serde_json::{Map, Value, json};
 use super::annotations::{self, ENABLED};
 use super::finding::{Effect, PodFinding, Problem};
 
-/// JSON pointers to the pod template of each kind. A Pod is its own template.
+/// JSON pointers at which a pod template may be: in a CronJob, in most workloads, and in a `PodTemplate`.
 const TEMPLATES: [&str; 3] = ["/spec/jobTemplate/spec/template", "/spec/template", "/template"];
 
 #[derive(Debug)]
 pub struct Workload<'a> {
     pub object: &'a Value,
     pub namespace: String,
-    /// JSON pointer to the pod template.
+    /// JSON pointer to the pod template. Empty for a Pod, which is its own template.
     pub template: &'static str,
 }
 
 impl<'a> Workload<'a> {
-    /// Returns `None` for objects without pods. `namespace`: default for objects without one.
+    /// Returns `None` if the object is not a Pod and has no pod template. `namespace` applies if the object names none.
     pub fn of(object: &'a Value, namespace: &str) -> Option<Self> {
         let has_containers =
             |template: &&&str| object.pointer(template).is_some_and(|found| found["spec"]["containers"].is_array());
@@ -27,7 +28,7 @@ impl<'a> Workload<'a> {
         Some(Self { object, namespace, template })
     }
 
-    /// Kind, namespace and name.
+    /// The workload's name for messages, such as `Deployment shop/cart`.
     pub fn name(&self) -> String {
         let text = |value: &Value| value.as_str().unwrap_or("?").to_owned();
         format!("{} {}/{}", text(&self.object["kind"]), self.namespace, text(&self.object["metadata"]["name"]))
@@ -45,14 +46,15 @@ impl<'a> Workload<'a> {
         let Some(metadata) = pod["metadata"].as_object_mut().filter(|_| !self.template.is_empty()) else { return pod };
         let kind = self.object["kind"].as_str().map(|kind| if kind == "CronJob" { "Job" } else { kind });
         metadata.insert("ownerReferences".to_owned(), json!([{"kind": kind}]));
-        // Controllers ignore a name in the template. Except for a StatefulSet, the API server generates the name later.
+        // Controllers ignore a name in the template. Only a StatefulSet's pods have a name at admission; the API server
+        // generates the others later.
         let name = self.object["metadata"]["name"].as_str().unwrap_or_default();
         let name = (self.object["kind"] == "StatefulSet").then(|| format!("{name}-0"));
         metadata.insert("name".to_owned(), name.into());
         pod
     }
 
-    /// Adds a volume for each claim of a StatefulSet, as its controller does. `template`: the pod template.
+    /// Adds a volume to the pod `template` for each of a StatefulSet's `volumeClaimTemplates`, as its controller does.
     pub fn add_claims(&self, template: &mut Value) {
         let Some(claims) = self.object["spec"]["volumeClaimTemplates"].as_array() else { return };
         let volumes = &mut template["spec"]["volumes"];
@@ -61,13 +63,15 @@ impl<'a> Workload<'a> {
         *volumes = all.into();
     }
 
-    /// Whether another workload created this one and has the same template.
+    /// Whether a Deployment or CronJob owns this workload. The owner has the same pod template, so checking both would
+    /// repeat each finding.
     pub fn is_made_by_another(&self) -> bool {
         let mut owners = self.object["metadata"]["ownerReferences"].as_array().into_iter().flatten();
         owners.any(|owner| owner["kind"] == "Deployment" || owner["kind"] == "CronJob")
     }
 
-    /// Whether an update of `former` to this one changes neither the pods nor the misplaced annotations.
+    /// Whether this workload has the same pod template and the same misplaced annotations as `former`, its version
+    /// before an update.
     pub fn has_same_pods(&self, former: &Workload<'_>) -> bool {
         let [ours, theirs] = [self, former].map(|workload| workload.object.pointer(workload.template));
         ours == theirs && self.misplaced() == former.misplaced()
@@ -77,7 +81,8 @@ impl<'a> Workload<'a> {
         self.object.pointer(self.template)?["metadata"]["annotations"].as_object()
     }
 
-    /// Annotations of Dapr on the workload itself, where they have no effect.
+    /// Reports Dapr annotations that are set on the workload itself, where they have no effect, and not on its pod
+    /// template.
     pub fn misplaced(&self) -> Vec<PodFinding> {
         let kind = self.object["kind"].as_str().unwrap_or_default();
         let own = self.object["metadata"]["annotations"].as_object().filter(|_| !self.template.is_empty());
@@ -98,11 +103,12 @@ impl<'a> Workload<'a> {
             .collect()
     }
 
-    /// The annotation of its pods that is probably meant to be `dapr.io/enabled`, if they lack that one.
+    /// If the pod template lacks `dapr.io/enabled`, reports an annotation with a true value that looks like a
+    /// misspelling of it.
     pub fn misspelt(&self) -> Option<PodFinding> {
         let all = self.pod_annotations().filter(|all| !all.contains_key(ENABLED.key))?;
         let unknown = all.iter().filter(|(key, _)| key.starts_with("dapr.io/") && annotations::find(key).is_none());
-        // Limits the work for a forged review.
+        // Each key costs a search for a similar name, and a forged admission review could contain very many.
         let mut unknown = unknown.take(annotations::ALL.len());
         let is_meant = |key: &str| annotations::nearest(key).is_some_and(|nearest| nearest.key == ENABLED.key);
         let (key, _) = unknown.find(|(key, value)| is_yes(value) && is_meant(key))?;
