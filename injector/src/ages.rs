@@ -1,4 +1,5 @@
-//! Metric of the age of cached objects, read at each scrape.
+//! The metric `dapr_injector_cache_age_seconds`: for each kind of cached object, the time since the API server last
+//! confirmed that the cache is current. It is computed at each scrape.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,14 +14,15 @@ use prometheus_client::metrics::gauge::ConstGauge;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-/// When the cached objects were last confirmed, by kind. Clones share this.
+/// Tracks how current the injector's caches are, by kind of object. Clones share the same state.
 #[derive(Debug, Clone, Default)]
 pub struct Ages(Arc<Mutex<BTreeMap<&'static str, Confirmations>>>);
 
+/// The sources that confirm the cache of one kind: its watches, and direct reads.
 #[derive(Debug, Default)]
 struct Confirmations {
     watched: Vec<Watched>,
-    /// When the object was last read by its name.
+    /// When the object was last fetched with a GET, which is the fallback if the injector may not watch it.
     read: Option<Instant>,
 }
 
@@ -32,11 +34,13 @@ struct Watched {
 }
 
 impl Ages {
+    /// Includes a watch in the age of `kind`, for as long as that watch runs.
     pub fn watch(&self, kind: &'static str, health: watch::Receiver<Health>) {
         self.add(kind, Watched { health, is_optional: false });
     }
 
-    /// Like [`Self::watch`], but the watch has no age while it is forbidden and has never listed anything.
+    /// Like [`Self::watch`], for a watch that the injector may lack the permission for. While it is forbidden and has
+    /// never completed a list, it is left out of the metric.
     pub fn watch_if_allowed(&self, kind: &'static str, health: watch::Receiver<Health>) {
         self.add(kind, Watched { health, is_optional: true });
     }
@@ -48,14 +52,15 @@ impl Ages {
         watched.push(new);
     }
 
-    /// An object of this kind was read by its name.
+    /// Records that an object of this kind was just fetched with a GET, which resets the age of the kind.
     pub fn read(&self, kind: &'static str) {
         self.0.lock().entry(kind).or_default().read = Some(Instant::now());
     }
 }
 
 impl Confirmations {
-    /// Age of the oldest confirmation, in seconds.
+    /// The staleness of the stalest watch in seconds, or the time since the last GET if that is shorter. `None` if no
+    /// watch counts.
     fn age(&self, now: Instant) -> Option<f64> {
         let stalest = self.watched.iter().filter_map(|watched| watched.age(now)).max()?;
         let since_read = self.read.map_or(stalest, |read| now.saturating_duration_since(read));

@@ -99,7 +99,7 @@ impl Environment<'_> {
     }
 }
 
-/// Checked flags and environment variables.
+/// The validated configuration, from the flags and the environment variables.
 #[derive(Debug, Clone)]
 pub struct Config {
     pub args: Args,
@@ -107,17 +107,18 @@ pub struct Config {
     /// Service accounts that may have sidecars injected, besides the built-in controllers.
     pub allowed_accounts: Vec<AccountPattern>,
     pub trust_anchors_file: PathBuf,
-    /// Where the injector itself requests its certificate.
+    /// Address of sentry, from which the injector requests its own certificate.
     pub sentry_address: String,
     /// Namespace of the control plane.
     pub namespace: Namespace,
     /// Trust domain of the control plane.
     pub trust_domain: TrustDomain,
     pub token: TokenSource,
-    /// App id for the injector's certificate, if it is not the usual one.
+    /// Overrides the app id for which the injector requests its own certificate.
     pub local_identity: Option<AppId>,
+    /// Whether the process may run as the user root.
     pub root_allowed: bool,
-    /// Texts about ignored and deprecated settings.
+    /// Warnings about ignored and deprecated settings, which are logged at the start.
     pub warnings: Vec<String>,
 }
 
@@ -246,7 +247,8 @@ fn actors(environment: &Environment<'_>, installation: &Installation) -> Result<
     })
 }
 
-/// The value `default` means the sidecar's built-in service, so no flag is needed.
+/// The value for the sidecars' flag `--reminders-service`. `None` if no service is named or its name is `default`,
+/// because the sidecar's built-in service needs no flag.
 fn reminders(environment: &Environment<'_>, installation: &Installation) -> Result<Option<String>, ConfigError> {
     let name = environment.get("REMINDERS_SERVICE_NAME").unwrap_or_default();
     match name.as_str() {
@@ -255,7 +257,8 @@ fn reminders(environment: &Environment<'_>, installation: &Installation) -> Resu
     }
 }
 
-/// Address of the service that the variable names as `<name>:<port>`.
+/// Reads the environment variable `name`, which has the form `<service>:<port>`, and returns the full address of that
+/// Service in the control plane's namespace.
 fn service(
     environment: &Environment<'_>,
     name: &'static str,

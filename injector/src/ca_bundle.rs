@@ -1,9 +1,10 @@
-//! Writes the trust anchors into the webhook configurations, and keeps them there.
+//! Keeps the trust anchors in the `caBundle` of the injector's webhook configurations.
 //!
-//! Without the right CA bundle the API server does not trust the injector, and pods start without sidecars. The bundle
-//! is written when the trust anchors are first known, when they change, and when somebody else changes the object. The
-//! latter is noticed by a watch or, without the permission, by writing the bundle regularly; the API server ignores a
-//! patch without changes. Failed writes are repeated and never end the process.
+//! Without the right CA bundle the API server does not trust the injector, and by default pods start without sidecars.
+//! The bundle is written when the trust anchors are first known, when they change, and when somebody else overwrites
+//! it. A watch detects that last case. Without the permission to watch, the bundle is rewritten periodically, which is
+//! harmless because the API server ignores a patch that changes nothing. Failed writes are retried, and never end the
+//! process.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,17 +25,17 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::metrics::Metrics;
 
-/// Name of both webhook configurations.
+/// Name of both the mutating and the validating webhook configuration.
 pub const WEBHOOK: &str = "dapr-sidecar-injector";
 /// Time limit of one write.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Pauses after failed writes.
+/// Backoff between retries of a failed write.
 const WRITE_BACKOFF: Backoff = Backoff { first: Duration::from_millis(500), longest: Duration::from_secs(15) };
-/// If another writer keeps changing the bundle, all repairs but the first are delayed. After [`REPAIR_QUIET`] without a
-/// change it starts again.
+/// Backoff between repairs while another writer keeps overwriting the bundle. The first repair is immediate.
 const REPAIR_BACKOFF: Backoff = Backoff { first: Duration::from_millis(200), longest: Duration::from_secs(5) };
+/// After this long without a repair, [`REPAIR_BACKOFF`] is reset.
 const REPAIR_QUIET: Duration = Duration::from_mins(1);
-/// Interval of writes if the object cannot be watched.
+/// How often the bundle is rewritten if the webhook configuration cannot be watched.
 const REWRITE_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Keeps the trust anchors in one webhook configuration.
@@ -43,7 +44,7 @@ pub struct CaBundle {
     anchors: AnchorsRx,
     ready: Option<Target>,
     metrics: Metrics,
-    /// Whether a failed watch was logged.
+    /// Whether the warning about a failed watch was already logged. It is logged only once.
     has_warned: bool,
 }
 
@@ -55,7 +56,8 @@ enum Cause {
 }
 
 impl CaBundle {
-    /// `kind`: kind of the webhook configuration. `ready` becomes ready after the first write.
+    /// `kind` selects the mutating or the validating webhook configuration. The health target `ready` becomes ready
+    /// after the first successful write.
     pub fn new(
         client: Client,
         kind: &ApiResource,
@@ -81,7 +83,8 @@ impl CaBundle {
                 Some(Cause::AnchorsChanged) => tracing::info!("trust anchors changed"),
                 Some(Cause::TimePassed) => {
                     tracing::debug!(name = WEBHOOK, "writing the trust anchors again");
-                    // An API server that has just started may refuse permissions that exist.
+                    // Try the watch again, because an API server that has just started may deny permissions that do
+                    // exist.
                     changes = self.watch();
                 }
                 Some(Cause::ObjectDiffers) => {
@@ -90,7 +93,7 @@ impl CaBundle {
                 }
             }
         }
-        // The identity task has ended, and the process ends for that reason.
+        // The trust anchors' channel is closed, so the identity task has ended. That task makes the process exit.
         std::future::pending::<()>().await;
     }
 
@@ -124,7 +127,8 @@ impl CaBundle {
         }
     }
 
-    /// Waits for the first trust anchors.
+    /// Returns the current trust anchors, and waits if there are none yet. `None` if the identity task has ended before
+    /// that.
     async fn first_anchors(&mut self) -> Option<Arc<TrustAnchors>> {
         let anchors = self.anchors.wait_for(Option::is_some).await.ok()?;
         anchors.clone()
@@ -157,7 +161,7 @@ impl CaBundle {
     }
 }
 
-/// `add` also replaces an existing value.
+/// Sets the `caBundle` of the first webhook with a JSON patch. Its operation `add` also replaces an existing value.
 async fn write(api: &Api<DynamicObject>, pem: &[u8]) -> Result<(), kube::Error> {
     let patch: json_patch::Patch = serde_json::from_value(serde_json::json!([{
         "op": "add",
@@ -169,11 +173,11 @@ async fn write(api: &Api<DynamicObject>, pem: &[u8]) -> Result<(), kube::Error> 
     api.patch_metadata(WEBHOOK, &PatchParams::default(), &patch).await.map(|_| ())
 }
 
-/// Delays repairs, so that two writers that disagree do not write all the time.
+/// The backoff state of repairs. It keeps two writers that disagree from overwriting each other in a tight loop.
 #[derive(Debug, Default)]
 struct Repairs {
     last: Option<Instant>,
-    /// Repairs since the last quiet time.
+    /// Number of repairs since the backoff was last reset.
     count: u32,
 }
 
@@ -190,17 +194,17 @@ impl Repairs {
     }
 }
 
-/// How changes of the object by others are noticed.
+/// How the injector learns that somebody else may have changed the webhook configuration.
 enum ChangeSource {
     Watch(BoxStream<'static, watcher::Result<Event<DynamicObject>>>),
     Timer,
 }
 
-/// Result of a check whether the object has the trust anchors.
+/// What a `ChangeSource` has found out about the bundle in the webhook configuration.
 enum Check {
     NoChange,
     Outdated,
-    /// Without a watch the object is written regularly.
+    /// There is no watch, and the periodic rewrite is due.
     TimePassed,
     WatchFailed {
         error: String,
@@ -239,7 +243,7 @@ fn compare(object: &DynamicObject, anchors: &TrustAnchors) -> Check {
     if bundle.is_some_and(|bundle| covers(&bundle, anchors.pem())) { Check::NoChange } else { Check::Outdated }
 }
 
-/// Whether the watch can never succeed.
+/// Whether the watcher's own retries are pointless, for example because the permission is missing.
 fn is_final(error: &watcher::Error) -> bool {
     const REFUSALS: [u16; 4] = [401, 403, 404, 405];
     match error {

@@ -1,8 +1,9 @@
-//! The objects of the cluster that sidecars depend on. Watches keep them up to date, so no request waits for them.
+//! Caches the cluster objects that injection depends on, so that no admission review has to wait for the API server to
+//! get them.
 //!
-//! The system Configuration, the annotations of all Namespaces, and all Components are watched from the start. So a
-//! review, which anybody could send, cannot change them. If the API server fails, the last known state remains
-//! valid.
+//! The system Configuration, the annotations of all Namespaces, and all Components are watched from the start instead
+//! of being fetched on demand. So an admission review, which anybody could forge, has no influence on the cache. If the
+//! API server fails, the last known state stays in use.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,26 +30,27 @@ const SYSTEM_CONFIGURATION: &str = "daprsystem";
 /// How often the system Configuration is read if it cannot be watched.
 const READ_EVERY: Duration = Duration::from_secs(30);
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
-/// Page size of lists. A page is one buffer, and a Component may have 1.5 MiB.
+/// Page size for listing Components. It is small because a page is held in one buffer, and a Component may have 1.5
+/// MiB.
 const COMPONENTS_AT_ONCE: u32 = 50;
 
-/// Gives requests the current state.
+/// A handle through which requests read the cached state of the cluster.
 #[derive(Debug, Clone)]
 pub struct Cluster(watch::Receiver<Arc<ClusterState>>);
 
-/// The task that updates the state.
+/// The task that runs the watches and updates the cached state.
 pub struct Watches {
     client: Client,
     /// Namespace of the control plane.
     namespace: String,
-    /// Other namespaces with applications.
+    /// The namespaces from `--watch-namespace`, whose Components are watched if a cluster-wide watch is forbidden.
     others: Vec<String>,
     ages: Ages,
     state: watch::Sender<Arc<ClusterState>>,
 }
 
-/// `namespace`: that of the control plane. If the Components of the whole cluster may not be listed, those of this
-/// namespace and of `others` are.
+/// Creates the handle for readers and the task that fills the cache. `namespace` is the control plane's. If the
+/// injector may not list Components cluster-wide, it lists them in `namespace` and in `others`.
 pub fn cluster(client: Client, namespace: String, others: Vec<String>, ages: Ages) -> (Cluster, Watches) {
     let (state, state_rx) = watch::channel(Arc::default());
     (Cluster::new(state_rx), Watches { client, namespace, others, ages, state })
@@ -63,7 +65,8 @@ impl Cluster {
         self.0.borrow().clone()
     }
 
-    /// Waits for everything that a request needs.
+    /// Waits until the mTLS setting, the Namespaces and the Components have been loaded. Also returns if the watches
+    /// have ended.
     pub async fn ready(&self) {
         let mut state = self.0.clone();
         let is_complete = |state: &Arc<ClusterState>| {
@@ -107,7 +110,8 @@ async fn watch_configuration(client: Client, namespace: String, state: watch::Se
         Event::Reset(found) => update(found.first().copied().unwrap_or_default()),
         Event::Delete(_) | Event::Absent => {}
     };
-    // Upstream's RBAC rules allow neither list nor watch, so the object is read by its name.
+    // Upstream's RBAC rules allow neither list nor watch. While the watch is forbidden, poll the object by its name
+    // instead.
     let poll = async {
         let api: Api<DynamicObject> = Api::namespaced_with(client, &namespace, &resource);
         while health.wait_for(|health| health.is_forbidden).await.is_ok() {
@@ -132,7 +136,7 @@ async fn watch_configuration(client: Client, namespace: String, state: watch::Se
     }
 }
 
-/// Reads the system Configuration by its name.
+/// Fetches the system Configuration with a GET, and returns its mTLS setting. mTLS is on if the object does not exist.
 async fn read_mtls(api: &Api<DynamicObject>) -> kube::Result<Mtls> {
     match api.get(SYSTEM_CONFIGURATION).await {
         Ok(found) => Ok(mtls(&found.data)),
@@ -147,7 +151,8 @@ fn mtls(configuration: &Value) -> Mtls {
     if enabled == Some(false) { Mtls::Off } else { Mtls::On }
 }
 
-/// Without the permission to list Namespaces, their annotations are ignored.
+/// Caches the default annotations of all Namespaces. Without the permission to list Namespaces, there are no such
+/// defaults.
 async fn watch_namespaces(client: Client, state: watch::Sender<Arc<ClusterState>>, ages: Ages) {
     let collection = Collection::new(&ApiResource::erase::<Namespace>(&())).metadata_only();
     let informer = Informer::new(client, collection);
@@ -180,7 +185,8 @@ async fn watch_namespaces(client: Client, state: watch::Sender<Arc<ClusterState>
     }
 }
 
-/// If Components may be listed only in `namespaces`, those of other namespaces remain unknown.
+/// Caches the Components of the whole cluster. If that is forbidden, it watches each of `namespaces` separately, and
+/// the Components of other namespaces remain unknown.
 async fn watch_components(
     client: Client,
     namespaces: Vec<String>,
@@ -207,7 +213,8 @@ async fn watch_components(
     tokio::join!(everywhere.run(component, |event| apply(None, event), CancellationToken::new()), each_namespace);
 }
 
-/// `listed`: the namespace whose Components were listed; `None` for all namespaces.
+/// Applies an informer's event to the cached Components. `listed` is the namespace that this informer watches, or
+/// `None` if it watches all.
 fn apply_components(state: &mut ClusterState, listed: Option<&str>, event: Event<(String, ComponentResource)>) {
     let found = match event {
         Event::Apply(component) => return insert(state, component),
@@ -228,7 +235,7 @@ fn apply_components(state: &mut ClusterState, listed: Option<&str>, event: Event
     }
 }
 
-/// Sorts by name, so that every replica patches a pod in the same way.
+/// Adds or replaces a Component. The list is kept sorted by name, so that every replica patches a pod in the same way.
 fn insert(state: &mut ClusterState, (namespace, component): (String, ComponentResource)) {
     let all = state.components.entry(namespace).or_default();
     match all.binary_search_by(|other| other.name.cmp(&component.name)) {
@@ -237,7 +244,7 @@ fn insert(state: &mut ClusterState, (namespace, component): (String, ComponentRe
     }
 }
 
-/// Keeps only Components that declare a container.
+/// Parses a Component, and returns it with its namespace. `None` if it declares no container, so that it is not cached.
 fn component(object: &Object<'_>) -> Option<(String, ComponentResource)> {
     Some((object.key.namespace.clone(), ComponentResource::read(object.json().get())?))
 }

@@ -1,9 +1,11 @@
-//! Creates Events for the controllers of pods without a sidecar.
+//! Creates Kubernetes Events on the controllers of pods that did not get a working sidecar. A *notice* is a request for
+//! such an Event.
 //!
-//! A review may be forged, so an Event is created only if the API server has a controller with the UID of the review.
-//! This needs one GET of its metadata, after the answer to the review.
+//! An admission review may be forged, so the Event is created only if the API server has a controller with the name and
+//! UID that the pod states. That takes one GET of its metadata, which does not delay the answer to the review.
 //!
-//! Notices wait in a [`FairQueue`]. So a flood from one address delays a notice from another one by a single GET.
+//! Notices wait in a [`FairQueue`], so a flood from one client address delays a notice from another address by only one
+//! GET.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -22,21 +24,23 @@ use crate::core::notice::Notice;
 use crate::fair_queue::FairQueue;
 use crate::owners::{LookupError, PAUSE, look_up};
 
-/// Limit of waiting notices, each of a few KiB. Losing one is harmless: a lasting problem causes others.
+/// Max number of queued notices, each of a few KiB. Dropping one is harmless, because a lasting problem causes further
+/// notices.
 const MAX_WAITING: usize = 256;
 const GET_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Accepts notices. Clones share the queue.
+/// The handle through which the webhook queues notices. Clones share the queue.
 #[derive(Debug, Clone)]
 pub struct Notices {
     waiting: Arc<Waiting>,
     events: Events,
 }
 
-/// The task that creates the Events.
+/// The task that takes notices from the queue, verifies their controllers, and reports the Events.
 pub struct Messenger {
     client: Client,
     notices: Notices,
+    /// Whether the warning about the missing permission to read controllers was already logged.
     is_forbidden: bool,
 }
 
@@ -53,7 +57,7 @@ impl Default for Waiting {
 }
 
 impl Notices {
-    /// `client` reads the controllers.
+    /// Creates the queue and the task that drains it. The task looks up controllers with `client`.
     pub fn new(client: Client, events: Events) -> (Self, Messenger) {
         let notices = Self { waiting: Arc::default(), events };
         (notices.clone(), Messenger { client, notices, is_forbidden: false })
@@ -64,7 +68,8 @@ impl Notices {
         Self { waiting: Arc::default(), events: Events::nowhere() }
     }
 
-    /// `address`: sender of the review. Never blocks.
+    /// Queues a notice without blocking. `address` is the client that sent the review. If the queue is full, a notice
+    /// of the busiest client is dropped.
     pub fn send(&self, address: IpAddr, notice: Notice) {
         let namespace = notice.controller.namespace.clone();
         if self.waiting.queue.lock().add(address, &namespace, notice, 1) {

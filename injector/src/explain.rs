@@ -1,6 +1,7 @@
-//! The command `injector explain`: the injector's answer for workloads in files, without a cluster.
+//! The command `injector explain`, which shows what the injector would do to the workloads in manifest files. It needs
+//! no cluster.
 //!
-//! The report is YAML. Each patched manifest has comments with the findings.
+//! The report is YAML: each workload's patched manifest, preceded by comments with the findings.
 
 mod manifest;
 mod values;
@@ -26,7 +27,7 @@ use crate::core::workload::Workload;
 use crate::core::{ClusterState, Outcome, Ownership, ReviewContext, Reviewed};
 use values::ChartSettings;
 
-/// Placeholder for the unknown trust anchors.
+/// Stands in for the trust anchors, which are unknown without a cluster.
 const TRUST_ANCHORS: &str = "(the trust anchors of the installation)";
 
 /// Shows which workloads get a Dapr sidecar, why others get none, and problems with their annotations. Needs no
@@ -76,7 +77,8 @@ pub enum ExplainError {
     Values(#[from] ConfigError),
 }
 
-/// Prints the report. `arguments`: starts with the name of the program.
+/// Runs the command, prints the report, and returns the exit code. The first of `arguments` is skipped as the name of
+/// the program.
 pub fn run(arguments: impl IntoIterator<Item = std::ffi::OsString>) -> ExitCode {
     match Explain::parse_from(arguments).report() {
         Ok(report) => {
@@ -132,7 +134,7 @@ impl Explain {
         Ok(report)
     }
 
-    /// Namespaces and Components in the files.
+    /// Simulates the state of a cluster from the Namespaces and Components in the files, and the chart's mTLS setting.
     fn cluster_state(&self, chart: &ChartSettings, objects: &[Value]) -> ClusterState {
         let mut components: BTreeMap<String, Vec<ComponentResource>> = BTreeMap::new();
         for object in objects.iter().filter(|object| object["kind"] == "Component") {
@@ -152,7 +154,8 @@ impl Explain {
 
     fn explain(&self, workload: &Workload<'_>, context: &ReviewContext<'_>, report: &mut Report) {
         let mut reviewed = examine(workload, context);
-        // The pods of a workload will have a controller, and the one that a Pod names is assumed to exist.
+        // Review again as if the controller were verified. The pods of a workload will have a controller, and the
+        // controller that a Pod names is assumed to exist.
         if workload.object["kind"] != "Pod" || reviewed.unverified.is_some() {
             reviewed = examine(workload, &ReviewContext { ownership: Ownership::Verified, ..*context });
         }
@@ -195,7 +198,7 @@ fn config(chart: &ChartSettings) -> Result<Config, ConfigError> {
     chart.args().into_config(&environment)
 }
 
-/// All YAML documents except empty ones.
+/// Reads the YAML documents of all files, and skips empty ones.
 fn documents(files: &[PathBuf]) -> Result<Vec<Value>, ExplainError> {
     let mut all = Vec::new();
     for file in files {

@@ -1,7 +1,8 @@
-//! A bounded queue in which a flood delays and displaces only its own origin.
+//! A bounded queue with fair scheduling, in which a flood of items delays and displaces only those of the same origin.
 //!
-//! Client addresses take turns, and so do the namespaces of one address. A forged review can name any namespace, but has
-//! an address of its own. A dry run comes from the API server like every real review, but only with its true namespace.
+//! Items are served round robin on two levels: between client addresses, and between the namespaces of one address.
+//! Both are needed. A forged admission review can name any namespace, but comes from the attacker's own address. A
+//! flood of dry runs comes from the API server's address, like all real reviews, but cannot fake its namespace.
 
 use std::collections::VecDeque;
 use std::net::IpAddr;
@@ -9,24 +10,26 @@ use std::net::IpAddr;
 #[derive(Debug)]
 pub struct FairQueue<T> {
     addresses: Rotation<IpAddr, Rotation<String, Items<T>>>,
-    /// Sum of the weights of all items, and its limit.
+    /// Total weight of the queued items.
     weight: usize,
+    /// Max total weight.
     room: usize,
 }
 
 /// Items with their weights, the oldest first.
 type Items<T> = VecDeque<(T, usize)>;
 
-/// Queues that take turns, each with its key and its weight. The first has the next turn, and none is empty.
+/// A round robin of queues, each with its key and the total weight of its items. The one at the front is served next.
+/// None is empty.
 #[derive(Debug)]
 struct Rotation<K, Q>(VecDeque<(K, Q, usize)>);
 
-/// Both methods remove an item, and return it with its weight.
+/// One level of the fair queue. Both methods remove an item, and return it with its weight.
 trait Queue: Default {
     type Item;
 
     fn take_next(&mut self) -> Option<(Self::Item, usize)>;
-    /// Takes the newest item of the heaviest origin.
+    /// Removes the item to drop under overload: the newest one of the origin with the most queued weight.
     fn shed(&mut self) -> Option<(Self::Item, usize)>;
 }
 
@@ -35,8 +38,9 @@ impl<T> FairQueue<T> {
         Self { addresses: Rotation::default(), weight: 0, room }
     }
 
-    /// `weight` is at least 1. Without room, drops the newest items of the heaviest origin, which may be this one.
-    /// Returns whether it dropped any.
+    /// Queues an item, whose `weight` must be at least 1. While the total weight exceeds the limit, the newest item of
+    /// the origin with the most weight is dropped, which may be the new item itself. Returns whether anything was
+    /// dropped.
     pub fn add(&mut self, address: IpAddr, namespace: &str, item: T, weight: usize) -> bool {
         self.addresses.grow(address, weight).grow(namespace.to_owned(), weight).push_back((item, weight));
         self.weight += weight;
@@ -75,7 +79,8 @@ impl<K, Q> Default for Rotation<K, Q> {
 }
 
 impl<K: PartialEq, Q: Queue> Rotation<K, Q> {
-    /// Returns the queue of `key`, to which the caller must add an item of this weight.
+    /// Adds `weight` to the total of the queue for `key`, which is created if needed, and returns that queue. The
+    /// caller must then push an item of this weight.
     fn grow(&mut self, key: K, weight: usize) -> &mut Q {
         let at = self.0.iter().position(|(known, ..)| *known == key).unwrap_or(self.0.len());
         if at == self.0.len() {
@@ -114,7 +119,8 @@ impl<K, Q: Queue> Queue for Rotation<K, Q> {
 mod tests {
     use super::*;
 
-    /// The items that are left in a queue with this room. Each is given as address, namespace, name and weight.
+    /// Adds the items to a queue with the weight limit `room`, and returns those that are left. Each is given as
+    /// address, namespace, name and weight.
     fn order(room: usize, items: &[(u8, &str, char, usize)]) -> String {
         let mut queue = FairQueue::new(room);
         for (address, namespace, name, weight) in items {

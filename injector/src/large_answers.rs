@@ -1,8 +1,8 @@
-//! Makes and holds the answers with a large patch.
+//! Limits the CPU time and memory that admission responses with a large patch can take.
 //!
-//! The server limits the bytes of requests, and so the cost of ordinary answers. But a request of a few KiB can ask for a
-//! patch of some MiB. Such answers are made one at a time, on another thread than those that serve, and count against a
-//! limit of their own until the client has read them.
+//! The server's limit on request bytes also bounds the cost of ordinary responses. But a request of a few KiB can
+//! result in a patch of several MiB. Such responses are built one at a time on a blocking thread, and count against a
+//! memory limit of their own until they have been sent.
 
 use bytes::Bytes;
 use client_limits::{Bounds, Displaceable, Limiter, Newcomer, Permit};
@@ -12,7 +12,8 @@ use tokio::task::spawn_blocking;
 use crate::core::size::MAX_PATCH;
 use crate::turns::{Turns, Waiter};
 
-/// Bytes of the patches that are not sent yet. The API server reads its answers at once.
+/// Max bytes of large patches that are not sent yet, in total and for each client address. The API server reads its
+/// responses at once, so its patches do not count for long.
 const UNSENT: Bounds = Bounds { total: 6 * MAX_PATCH, per_address: MAX_PATCH * 3 / 2 };
 
 pub struct LargeAnswers {
@@ -20,6 +21,7 @@ pub struct LargeAnswers {
     unsent: Limiter<Displaceable, CancellationToken>,
 }
 
+/// A serialized response, which holds its share of the `UNSENT` limit until it is dropped.
 struct Unsent {
     json: Vec<u8>,
     _permit: Permit<Displaceable, CancellationToken>,
@@ -32,12 +34,16 @@ impl AsRef<[u8]> for Unsent {
 }
 
 impl LargeAnswers {
-    /// `connections`: the server's limit.
+    /// `connections` is the server's max number of connections, from which the max number of waiting reviews follows.
     pub fn new(connections: usize) -> Self {
         Self { turns: Turns::new(1, connections), unsent: Limiter::new(UNSENT) }
     }
 
-    /// `patch`: its size at most. Returns `None` if there is no time or no room for the answer.
+    /// Waits until no other large response is being built, and then runs `answer` to build this one. `patch` is the
+    /// estimated max size of its patch in bytes.
+    ///
+    /// Returns `None` if the waiter's deadline passes, if it is dropped from a full queue, or if too many bytes are
+    /// still unsent.
     pub async fn make(
         &self,
         waiter: Waiter<'_>,

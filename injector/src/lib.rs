@@ -56,12 +56,12 @@ use crate::metrics::Metrics;
 use crate::owners::Owners;
 use crate::webhook::{ClusterAccess, Webhook};
 
-/// Time to shut down: at most 15 s until no client uses this replica any more, 5 s for running requests, and some
-/// reserve.
+/// Time limit for the shutdown: up to 15 s until clients have stopped using this replica, 5 s for requests in flight,
+/// and a margin.
 const SHUTDOWN: Duration = Duration::from_secs(25);
 
-/// How long to wait for the system Configuration, the Namespaces and the Components before the first request. A pod
-/// keeps the settings of its creation.
+/// How long to wait for the system Configuration, the Namespaces and the Components before serving without them.
+/// Waiting matters because a pod keeps the settings that it got at its creation.
 const CLUSTER_STATE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Runs until SIGTERM or SIGINT.
@@ -121,7 +121,7 @@ pub async fn run(config: Config) -> Result<(), BoxError> {
     Ok(())
 }
 
-/// Takes this replica out of its Service, and waits until no client uses it any more.
+/// Makes this replica unready, which removes it from its Service, and waits until clients have stopped using it.
 async fn leave(service: &Target, shutdown: &GracefulShutdown) {
     service.not_ready();
     shutdown.until_quiet().await;
@@ -133,7 +133,8 @@ fn other_namespaces(config: &Config) -> Vec<String> {
     names.filter(|name| !name.is_empty() && *name != config.installation.namespace).map(str::to_owned).collect()
 }
 
-/// Opens the ports for health and metrics. Dropping the targets makes the process unready.
+/// Starts the servers for health checks and metrics. The caller must keep the returned health targets, because dropping
+/// them makes the process unready.
 async fn open_admin(
     args: &Args,
     health: &Health,
@@ -159,7 +160,8 @@ struct CaBundles<'a> {
 }
 
 impl CaBundles<'_> {
-    /// `K`: kind of the webhook configuration. `ready` becomes ready after the first write.
+    /// Spawns the task that maintains the CA bundle of the webhook configuration of kind `K`. The health target `ready`
+    /// becomes ready after the first successful write.
     fn keep<K: Resource<DynamicType = ()>>(&self, tasks: &mut TaskSet, task: &'static str, ready: Option<Target>) {
         let (anchors, metrics) = (self.workload.trust_anchors_rx(), self.metrics.clone());
         let bundle = CaBundle::new(self.client.clone(), &ApiResource::erase::<K>(&()), anchors, ready, metrics);
@@ -167,7 +169,7 @@ impl CaBundles<'_> {
     }
 }
 
-/// Runs `task` when the certificate is available.
+/// Waits until the injector has its own certificate, and then runs `task`.
 async fn after_identity<F: Future<Output = Result<(), BoxError>>>(
     workload: Workload,
     stop: runtime::CancellationToken,
@@ -184,7 +186,8 @@ async fn after_identity<F: Future<Output = Result<(), BoxError>>>(
     }
 }
 
-/// Serves the webhook when the state of the cluster is known.
+/// The task that serves the webhook. It starts listening once the state of the cluster is loaded, or after
+/// `CLUSTER_STATE_TIMEOUT`.
 struct WebhookTask {
     listen_address: String,
     port: u16,

@@ -1,4 +1,5 @@
-//! Reads flags and environment, starts logging, runs the injector; or `explain`, which needs no cluster.
+//! The injector's binary. It reads flags and environment variables, sets up logging, and runs the webhook. With
+//! `explain` as the first argument, it runs that offline command instead.
 
 use std::process::ExitCode;
 

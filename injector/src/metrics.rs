@@ -1,7 +1,8 @@
-//! Metrics: upstream's three counters, an alias, and new ones.
+//! The injector's Prometheus metrics: the three counters of upstream's injector, a shorter alias for one of them, and
+//! further metrics of this implementation.
 //!
-//! Upstream's counters have the app id as a label, which users choose. So the number of app ids is limited, see
-//! [`runtime::metrics::AppIds`].
+//! Two of upstream's counters have the app id as a label, and users choose their app ids. To bound the number of
+//! series, only a limited number of app ids is tracked; see [`runtime::metrics::AppIds`].
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,7 +19,7 @@ use crate::ages::Ages;
 use crate::core::finding::PodFinding;
 use crate::core::{Outcome, Reviewed};
 
-/// Clones share the metrics.
+/// Handles to all metrics of the injector. Clones update the same metrics.
 #[derive(Debug, Clone, Default)]
 pub struct Metrics {
     requests: Counter,
@@ -34,17 +35,17 @@ pub struct Metrics {
     pub server: webhook_server::Counters,
 }
 
-/// Value of the label `reason`.
+/// Value of the label `reason` on upstream's counter of failed injections.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Reason {
     /// The object is not a pod, or the user is not allowed to have sidecars injected.
     PodPatch,
-    /// The request was refused.
+    /// The pod was rejected.
     Patch,
 }
 
 impl Reason {
-    /// The text is upstream's.
+    /// The label value, spelt as in upstream.
     fn name(self) -> &'static str {
         match self {
             Self::PodPatch => "pod_patch",
@@ -85,7 +86,8 @@ struct FindingLabels {
 struct ReviewDurations(Histogram);
 
 impl Default for ReviewDurations {
-    /// An answer normally takes far less than a millisecond, but the request may arrive slowly.
+    /// The buckets, in seconds, span a wide range: answering normally takes far less than a millisecond, but the
+    /// request may arrive slowly.
     fn default() -> Self {
         Self(Histogram::new([0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.05, 0.25, 1.0, 5.0]))
     }
@@ -138,7 +140,8 @@ impl Metrics {
             metrics.ca_bundle_writes.clone(),
         );
         metrics.server.register(registry, "dapr_injector_webhook");
-        // `increase` in the alert would miss the pods before the first sample of a series.
+        // Create these series at 0. Otherwise the alert's `increase` would miss the pods that are counted before a
+        // series is first scraped.
         for (outcome, reason) in Outcome::WITHOUT_SIDECAR {
             metrics.reviews.get_or_create(&ReviewLabels { outcome, reason }).inc_by(0);
         }
@@ -161,6 +164,7 @@ impl Metrics {
         self.failed.get_or_create(&FailureLabels { app_id, reason: reason.name() }).inc();
     }
 
+    /// Removes the series of an app id that is no longer tracked.
     fn forget(&self, app_id: &str) {
         self.succeeded.remove(&AppLabels { app_id: app_id.to_owned() });
         for reason in [Reason::PodPatch, Reason::Patch] {

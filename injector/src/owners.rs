@@ -1,5 +1,5 @@
-//! Asks the API server whether the [`Controller`] of a review exists. Nothing is cached, so a UID is worthless as soon as
-//! its controller is deleted.
+//! Asks the API server whether the [`Controller`] that a pod names exists with that UID, which shows that the admission
+//! review is not forged. Nothing is cached, so a leaked UID is useless as soon as its controller is deleted.
 
 use std::time::Duration;
 
@@ -11,18 +11,20 @@ use tokio::time::{Instant, timeout_at};
 use crate::core::controller::Controller;
 use crate::turns::{Turns, Waiter};
 
-/// Concurrent lookups for reviews. At 20 ms each, they suffice for 800 pods a second.
+/// Max number of concurrent lookups for admission reviews. At 20 ms each, that is enough for 800 pods a second.
 const AT_ONCE: usize = 16;
-/// Pause after a failed lookup, so that forged reviews cause few of them.
+/// Delay after a failed lookup before the next one takes its place. It limits the load that forged reviews can put on
+/// the API server.
 pub const PAUSE: Duration = Duration::from_millis(100);
 
-/// Verifies the controllers of pods whose answer depends on it.
+/// Verifies the controllers of pods that ask for the containers of Components, with a limit on concurrent lookups.
 pub struct Owners {
     client: Client,
     turns: Turns,
 }
 
-/// Only for the log. In an answer it would tell anybody which controllers exist.
+/// Why a controller could not be verified. This may only be logged: in a response, it would reveal which controllers
+/// exist.
 #[derive(Debug, thiserror::Error)]
 pub enum LookupError {
     #[error("no controller has this name and UID")]
@@ -36,14 +38,15 @@ pub enum LookupError {
 }
 
 impl Owners {
-    /// `connections`: the server's limit.
+    /// `connections` is the server's max number of connections, from which the max number of waiting reviews follows.
     pub fn new(client: Client, connections: usize) -> Self {
         Self { client, turns: Turns::new(AT_ONCE, connections) }
     }
 
     pub async fn verify(&self, controller: &Controller, waiter: Waiter<'_>) -> Result<(), LookupError> {
         let mut turn = self.turns.take(waiter).await.ok_or(LookupError::Busy)?;
-        // Set beforehand, because a client can cancel its review.
+        // Set the pause before the lookup and clear it on success, so that it also applies if the client cancels its
+        // request.
         turn.pause = PAUSE;
         look_up(&self.client, controller, waiter.deadline).await?;
         turn.pause = Duration::ZERO;
@@ -51,7 +54,7 @@ impl Owners {
     }
 }
 
-/// One GET of the controller's metadata.
+/// Fetches the controller's metadata with one GET, and checks that its UID matches.
 pub async fn look_up(client: &Client, controller: &Controller, deadline: Instant) -> Result<(), LookupError> {
     let Controller { api_version, kind, plural, namespace, name, uid } = controller;
     let (group, version) = api_version.split_once('/').unwrap_or(("", api_version));

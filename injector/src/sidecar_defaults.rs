@@ -1,5 +1,5 @@
-//! Parses settings of sidecars that have their own syntax: the cluster's domain, tolerations, and default resources and
-//! annotations.
+//! Parses the injector's settings for sidecars that have a syntax of their own: the cluster's DNS domain, tolerations,
+//! default resources, default annotations, and further daprd flags.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -18,7 +18,8 @@ use crate::core::parse::canonical_names;
 const TOLERATION: [&str; 5] = ["key", "operator", "value", "effect", "tolerationSeconds"];
 const DEFAULT_DOMAIN: &str = "cluster.local";
 
-/// The configured DNS domain of the cluster, or that of the resolver's search list.
+/// The cluster's DNS domain: the configured one, or else one from the search list in `/etc/resolv.conf`, or else
+/// `cluster.local`.
 pub fn cluster_domain(
     configured: Option<String>,
     read_resolv_conf: &dyn Fn() -> io::Result<String>,
@@ -29,7 +30,7 @@ pub fn cluster_domain(
     }
     match read_resolv_conf() {
         Ok(text) => {
-            // Outside of Kubernetes the alphabetically first entry counts, as in upstream.
+            // If no entry looks like a Kubernetes domain, use the alphabetically first one, as upstream does.
             let searched = resolv_conf::cluster_domain(&text).or_else(|| resolv_conf::search_list(&text).min());
             searched.unwrap_or(DEFAULT_DOMAIN).to_owned()
         }
@@ -40,7 +41,7 @@ pub fn cluster_domain(
     }
 }
 
-/// Returns `None` for empty text.
+/// Parses a Kubernetes quantity such as `1Gi`. Returns `None` for empty text.
 pub fn parse_size(text: &str) -> Result<Option<Quantity>, NotAQuantity> {
     (!text.is_empty()).then(|| quantity::parse(text).map(|_| Quantity(text.to_owned()))).transpose()
 }
@@ -74,7 +75,7 @@ pub enum ResourcesError {
     NotResources { found: String, source: serde_json::Error },
     #[error("{place}: {found:?} is not {source}")]
     Quantity {
-        /// `requests` or `limits`, and the resource.
+        /// The field with the invalid quantity, such as `requests.cpu`.
         place: String,
         found: String,
         source: NotAQuantity,
@@ -90,7 +91,8 @@ pub enum AnnotationsError {
     Invalid { key: String, problem: Problem },
 }
 
-/// Parses a JSON object. Numbers and booleans become text. The annotations in `flags` may have any value.
+/// Parses and validates `--annotation-defaults`, a JSON object of annotations and their values. Numbers and booleans
+/// become strings. Annotations that are keys of `flags`, from `--annotation-flags`, may have any value.
 pub fn parse_annotations(
     json: &str,
     flags: &BTreeMap<String, String>,
@@ -123,8 +125,8 @@ pub enum FlagsError {
     NotAFlag { key: String, found: String },
 }
 
-/// Parses a JSON object of annotations and flags. One that the injector knows is left out with a warning, so that the
-/// values still work after the upgrade that brings it.
+/// Parses `--annotation-flags`, a JSON object that maps annotations to daprd flags. An annotation that the injector
+/// already knows is dropped with a warning, so that the same Helm values still work after an upgrade that adds it.
 pub fn parse_flags(json: &str, warnings: &mut Vec<String>) -> Result<BTreeMap<String, String>, FlagsError> {
     let given = serde_json::from_str(if json.trim().is_empty() { "{}" } else { json });
     let mut flags: BTreeMap<String, String> =
@@ -145,7 +147,7 @@ struct GivenResources {
     limits: Option<BTreeMap<String, Value>>,
 }
 
-/// Parses the field `resources` of a container. Returns `None` for empty text.
+/// Parses `--sidecar-resources`, which has the form of a container's `resources`. Returns `None` if it sets nothing.
 pub fn parse_resources(json: &str) -> Result<Option<ResourceRequirements>, ResourcesError> {
     if json.trim().is_empty() {
         return Ok(None);

@@ -1,5 +1,5 @@
-//! HTTP errors for requests that are not admission reviews, with upstream's texts. All answers about a pod have status
-//! 200, also refusals.
+//! HTTP errors for requests that are not admission reviews, with the same texts as upstream's injector. A response to
+//! an admission review always has status 200, even if it rejects the pod.
 
 use axum::response::{IntoResponse, Response};
 use http::StatusCode;

@@ -1,7 +1,8 @@
-//! Lets few reviews at a time do something that costs more than their request, while the others wait in a [`FairQueue`].
+//! A fair semaphore for the expensive steps of an admission review, such as a lookup at the API server. A *turn* is one
+//! permit. Reviews that get none at once wait in a [`FairQueue`].
 //!
-//! A waiting review holds its connection and its body, which the server cannot take back for the API server. So only few
-//! may wait.
+//! The queue is small, because a waiting review holds on to its connection and its request body, and the server cannot
+//! reclaim those for requests of the API server.
 
 use std::collections::VecDeque;
 use std::net::IpAddr;
@@ -14,52 +15,55 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::fair_queue::FairQueue;
 
-/// Bytes of all waiting requests. It suffices for the largest pod, and is a third of what one address may send at once.
+/// Max total bytes of the waiting requests. This is enough for the largest pod, and is a third of the request bytes
+/// that one client address may have in flight.
 const ROOM: usize = 4 << 20;
 const MAX_WAITING: usize = 256;
 
-/// A review that wants a turn.
+/// Describes a review that asks for a turn. Its client address and namespace determine its place in the fair queue.
 #[derive(Debug, Clone, Copy)]
 pub struct Waiter<'a> {
     pub address: IpAddr,
     pub namespace: &'a str,
-    /// Size of its request.
+    /// Size of the request body, which is its weight in the queue.
     pub bytes: usize,
-    /// When it must be answered.
+    /// When the review must be answered, and so stops waiting.
     pub deadline: Instant,
 }
 
+/// A fixed number of turns, and the queue of reviews that wait for one.
 #[derive(Debug)]
 pub struct Turns {
     state: Arc<Mutex<State>>,
-    /// A smaller request counts as this many bytes.
+    /// Min weight of a waiting request, in bytes. It makes the limit on bytes also limit the number of waiters.
     smallest: usize,
 }
 
 #[derive(Debug)]
 struct State {
-    /// When each free turn may begin.
+    /// One entry for each unused turn: the earliest time at which it may begin, after the pause of its last holder.
     free: VecDeque<Instant>,
     waiting: FairQueue<oneshot::Sender<Turn>>,
 }
 
-/// Passes to the next waiter when it is dropped, also if its review is cancelled.
+/// A permit for the expensive step. Dropping it, also by cancelling the review, passes it to the next waiter.
 #[derive(Debug)]
 pub struct Turn {
     state: Arc<Mutex<State>>,
     begins: Instant,
-    /// Time between the end of this turn and the next one.
+    /// How long the next holder must wait after this turn is dropped.
     pub pause: Duration,
 }
 
 impl Turns {
-    /// `connections`: the server's limit, of which a quarter may wait.
+    /// Allows `at_once` concurrent turns. `connections` is the server's max number of connections. A quarter of them
+    /// may wait, but no more than `MAX_WAITING`.
     pub fn new(at_once: usize, connections: usize) -> Self {
         let state = State { free: vec![Instant::now(); at_once].into(), waiting: FairQueue::new(ROOM) };
         Self { state: Arc::new(Mutex::new(state)), smallest: ROOM / (connections / 4).clamp(1, MAX_WAITING) }
     }
 
-    /// `None` if the deadline passes first, or if the waiter must give way to others.
+    /// Waits for a turn. Returns `None` if the deadline passes first, or if the waiter is dropped from a full queue.
     pub async fn take(&self, waiter: Waiter<'_>) -> Option<Turn> {
         let given = self.enqueue(waiter);
         let begun = async {
@@ -86,7 +90,8 @@ impl Turns {
 }
 
 impl Turn {
-    /// `state` must not be locked, because a turn whose waiter has left is dropped here.
+    /// Sends a turn to a waiter. The caller must not hold the lock on `state`: if the waiter is gone, the turn is
+    /// dropped here, and its `Drop` takes that lock.
     fn give(state: &Arc<Mutex<State>>, begins: Instant, to: oneshot::Sender<Self>) {
         drop(to.send(Self { state: Arc::clone(state), begins, pause: Duration::ZERO }));
     }

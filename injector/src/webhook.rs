@@ -1,7 +1,8 @@
-//! The webhook: receives admission reviews and sends the answers.
+//! The HTTP handlers for admission reviews: `/mutate` injects sidecars into pods, and `/advise` warns about workloads.
 //!
-//! The HTTPS server limits connections and bodies. An ordinary review of a pod waits for nothing. One that needs a lookup
-//! of its controller or a large patch takes turns with others, and advice runs in spare time.
+//! The HTTPS server limits connections and request bodies. An ordinary review of a pod is answered without waiting. One
+//! that needs a lookup of the pod's controller, or a large patch, waits in a fair queue. Advice has a limited share of
+//! the CPU, and is skipped under load.
 
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -35,28 +36,31 @@ use crate::owners::Owners;
 use crate::status::BadRequest;
 use crate::turns::Waiter;
 
-/// The API server accepts objects of up to 3 MiB, and a review contains one of them.
+/// Max size of a request body. The API server accepts objects of up to 3 MiB, and a review contains such an object.
 const MAX_BODY: usize = 8 * 1024 * 1024;
-/// Limit for all bodies. One address gets half of it, which is enough for three reviews with the largest objects.
+/// Max total size of the request bodies in memory. One client address may use half of it, which is enough for three
+/// reviews with the largest objects.
 const MAX_BODIES: usize = 3 * MAX_BODY;
-/// Time limit for the headers, as in upstream, and for the body.
+/// Timeout for reading a request's headers, as in upstream, and also for reading its body.
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
-/// The API server's default time limit for a webhook. No review waits longer, even if it names a longer one.
+/// The API server's default timeout for a webhook. It also caps a longer `?timeout=` in a request.
 const WEBHOOK_TIMEOUT: Duration = Duration::from_secs(10);
-/// Number of log lines about requests of one address. It suffices for an API server that creates 100 pods per second.
+/// Max log lines that the requests of one client address may cause in each `LINES_WINDOW`. This is enough for an API
+/// server that creates 100 pods per second.
 const MAX_LINES: u32 = 1000;
 const LINES_WINDOW: Duration = Duration::from_secs(10);
-/// Files with the injector's own token for sentry.
+/// The paths at which the injector's own service account token for sentry may be mounted.
 const TOKENS: [&str; 2] =
     ["/var/run/secrets/dapr.io/sentrytoken/token", "/var/run/secrets/kubernetes.io/serviceaccount/token"];
 
-/// The state that answers depend on.
+/// The state that the handlers share: settings, caches, queues and metrics.
 pub struct Webhook {
     installation: Installation,
     /// Users that may have sidecars injected.
     allowed_users: AllowedUsers,
     /// How to handle workloads whose pods would start without a working sidecar.
     advice: Advice,
+    /// Runs advice on a limited share of the CPU, so that it does not delay the reviews of pods.
     spare_time: SpareTime,
     large_answers: LargeAnswers,
     anchors: AnchorsRx,
@@ -64,7 +68,8 @@ pub struct Webhook {
     metrics: Metrics,
     pub owners: Owners,
     pub notices: Notices,
-    /// If one of these files exists, sidecars can have a token too.
+    /// Paths of the injector's own token. If one exists, the cluster supports such tokens, and sidecars get a token
+    /// volume too.
     pub tokens: Vec<PathBuf>,
     /// Limits log lines, because anyone who reaches the port can send reviews at any rate.
     log_limiter: LogLimiter<IpAddr>,
@@ -100,7 +105,7 @@ pub fn server(webhook: Arc<Webhook>, connections: usize) -> Server {
     Server::new(router(webhook), limits, counters)
 }
 
-/// Any method is answered, as in upstream.
+/// The routes of the webhook. They accept any HTTP method, as in upstream.
 pub fn router(webhook: Arc<Webhook>) -> Router {
     Router::new()
         .route("/mutate", any(mutate_pod))
@@ -119,11 +124,13 @@ async fn advise_on_workload(
     client: Client,
     request: Request,
 ) -> impl IntoResponse {
-    // Workloads change rarely, so a kept connection would only wait, and fail the next review if its pod is lost.
+    // Close the connection. Workloads change rarely, so it would only sit idle, and the next review would fail on it if
+    // this injector's pod were lost in the meantime.
     ([(header::CONNECTION, "close")], webhook.respond(Endpoint::Advise, client.0, request).await)
 }
 
-/// Checks the body before its type, as upstream does.
+/// Reads the body of a request, which must be non-empty JSON. An empty body is reported before a wrong content type, as
+/// in upstream.
 async fn read(request: Request) -> Result<Bytes, BadRequest> {
     let is_json = request.headers().get(header::CONTENT_TYPE).is_some_and(is_json);
     let body = read_body(request.into_body()).await?;
@@ -133,13 +140,14 @@ async fn read(request: Request) -> Result<Bytes, BadRequest> {
     if is_json { Ok(body) } else { Err(BadRequest::ContentType) }
 }
 
-/// Accepts an optional charset.
+/// Whether the content type is `application/json`, with or without parameters such as a charset.
 fn is_json(content_type: &HeaderValue) -> bool {
     content_type.to_str().is_ok_and(|text| text.split(';').next().is_some_and(|kind| kind.trim() == "application/json"))
 }
 
-/// How long a review may wait. It must be refused well before the API server's `?timeout=`, because after that its pod
-/// is created without a sidecar.
+/// How long a review may wait in a queue or for a lookup: three quarters of the API server's `?timeout=`. The injector
+/// must reject the pod well before that timeout, because with the default failure policy the pod is then created
+/// without a sidecar.
 fn patience(query: Option<&str>) -> Duration {
     let timeout = query.unwrap_or_default().split('&').find_map(|pair| pair.strip_prefix("timeout="));
     let timeout = timeout.and_then(|text| text.parse::<GoDuration>().ok()?.to_std());
@@ -187,6 +195,8 @@ impl Webhook {
         response
     }
 
+    /// Reviews a pod. The review is repeated once the pod's controller is verified, and again with permission for a
+    /// large patch, if the previous attempt asked for that.
     async fn mutate(self: &Arc<Self>, body: &Bytes, address: IpAddr, deadline: Instant) -> Bytes {
         let mut ownership = Ownership::Unverified;
         let mut reviewed = self.in_context(ownership, false, |context| review(body, context));
@@ -248,13 +258,13 @@ impl Webhook {
         })
     }
 
-    /// Reports the last review of a request, and returns its answer.
+    /// Records the final review of a request in metrics, log and Events, and returns the serialized answer.
     fn finish(&self, reviewed: &Reviewed, address: IpAddr) -> Vec<u8> {
         self.report(reviewed, address);
         reviewed.answer.to_json()
     }
 
-    /// Updates metrics and log, and sends the notice to the pod's controller.
+    /// Updates the metrics, logs the outcome, and queues the Event for the pod's controller if there is one.
     fn report(&self, reviewed: &Reviewed, address: IpAddr) {
         let Reviewed { outcome, findings, notice, namespace, app_id, .. } = reviewed;
         let origin = Origin { address: Some(address), namespace };
@@ -273,13 +283,15 @@ impl Webhook {
         }
     }
 
-    /// Checked for each request, because the volume may be mounted late.
+    /// Whether sidecars get a token volume. The injector's own token is looked for at each request, because it may be
+    /// mounted late.
     fn token_volume(&self) -> TokenVolume {
         if self.tokens.iter().any(|token| token.exists()) { TokenVolume::Project } else { TokenVolume::Omit }
     }
 }
 
-/// `left_out`: number of lines that were suppressed since the last one about the same address.
+/// Logs the outcome of a review. `left_out` is the number of lines about the same client address that the rate limit
+/// has suppressed since the last one.
 fn log(Reviewed { outcome, namespace, app_id, .. }: &Reviewed, left_out: u64) {
     let namespace = cut(namespace);
     match outcome {

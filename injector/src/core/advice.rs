@@ -1,9 +1,11 @@
-//! Advice about workloads: warns the user who applies a workload about problems with its pods.
+//! The validating webhook, called *advice*: it warns the user who applies a workload about problems that its pods will
+//! have.
 //!
-//! Warnings about a pod reach only its creator, usually a controller, which drops them. A workload is refused only if
-//! its pods would start without a working sidecar, and only if the installation is configured to do so.
+//! It exists because admission warnings about a pod reach only the pod's creator, usually a controller, which drops
+//! them. A workload is rejected only if its pods would have no working sidecar, and only with `--advice=deny`.
 //!
-//! Dapr's own resources get the warnings of the rules that need no other object, and are never refused.
+//! For Dapr's own resources, it returns the findings of the rules that need no other object as warnings, and never
+//! rejects them.
 
 use rules::{Object, Severity};
 use serde_json::value::RawValue;
@@ -29,8 +31,8 @@ pub enum Advice {
     Deny,
 }
 
-/// Answers the admission review of a workload or resource. Accepts workloads that another workload created, and
-/// updates that do not change the pods, without warnings.
+/// Answers the admission review of a workload or a Dapr resource. Workloads that a Deployment or CronJob created, and
+/// updates that do not change the pods, are accepted without warnings.
 pub fn advise(body: &[u8], context: &ReviewContext<'_>, advice: Advice) -> Reviewed {
     let mut review: Review<'_> = serde_json::from_slice(body).unwrap_or_default();
     let request = review.request.get_or_insert_default();
@@ -66,13 +68,13 @@ pub fn advise(body: &[u8], context: &ReviewContext<'_>, advice: Advice) -> Revie
     }
 }
 
-/// Accepts the object without looking at it.
+/// An answer that accepts the object without checking it, for when the injector is too busy to give advice.
 pub fn without_advice(body: &[u8]) -> Answer {
     Answer::to(&serde_json::from_slice(body).unwrap_or_default(), Response::warn(&[]))
 }
 
-/// Returns the result for the pods of `workload`, with all findings. Their creator is a controller; that of a bare pod
-/// is unknown.
+/// Runs the injection on a pod made from the workload's template, and adds the findings about the workload itself. The
+/// pod's creator is assumed to be an allowed user, because it is a controller, or unknown in the case of a bare pod.
 pub fn examine(workload: &Workload<'_>, context: &ReviewContext<'_>) -> Reviewed {
     let request = json!({
         "kind": {"kind": "Pod"}, "namespace": workload.namespace, "object": workload.pod(),
@@ -85,7 +87,8 @@ pub fn examine(workload: &Workload<'_>, context: &ReviewContext<'_>) -> Reviewed
     reviewed
 }
 
-/// Empty for other objects, and for updates of metadata or status, which come from controllers.
+/// The warnings about a Dapr resource. Empty for other kinds, and for updates of only metadata or status, which come
+/// from controllers.
 fn resource_warnings(new: Value, old: &Value, namespace: &str) -> Vec<String> {
     let is_changed = ["spec", "scopes", "auth"].iter().any(|field| new[field] != old[field]);
     let resource = Object::accepted(new, namespace).filter(|object| is_changed && object.kind().is_dapr());
@@ -93,7 +96,8 @@ fn resource_warnings(new: Value, old: &Value, namespace: &str) -> Vec<String> {
     findings.filter(|finding| finding.severity >= Severity::Warning).map(|finding| finding.summary()).collect()
 }
 
-/// `None` for workloads that are accepted without a check, see [`advise`].
+/// Examines the workload `new`, whose previous version is `old`. `None` if it is not a workload, or if [`advise`]
+/// accepts it without a check.
 fn examine_request(new: &Value, old: &Value, namespace: &str, context: &ReviewContext<'_>) -> Option<Reviewed> {
     let workload = Workload::of(new, namespace)?;
     let before = Workload::of(old, namespace);

@@ -1,4 +1,5 @@
-//! Decides whose pods get sidecars: those of listed service accounts, and of cluster administrators.
+//! Decides which users' pods get sidecars: those that well-known controllers, configured service accounts or cluster
+//! administrators create.
 
 use super::glob::{BadPattern, Glob};
 
@@ -16,7 +17,8 @@ const BUILT_IN: [&str; 10] = [
     "mirrord:mirrord-operator",
 ];
 
-/// Creates the pods of all controllers if the controller manager uses a single identity.
+/// The user that creates the pods of all built-in controllers if kube-controller-manager does not use a service account
+/// for each.
 const CONTROLLER_MANAGER: &str = "system:kube-controller-manager";
 const ACCOUNT_PREFIX: &str = "system:serviceaccount:";
 
@@ -29,7 +31,7 @@ pub struct UserInfo {
     pub groups: Option<Vec<Group>>,
 }
 
-/// A group of the user. It has no name, because a forged review can name a million groups.
+/// A group of the user. The names of other groups are not stored, because a forged review could list a million of them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Deserialize)]
 pub enum Group {
     /// The cluster administrators, who are always allowed.
@@ -40,7 +42,7 @@ pub enum Group {
 }
 
 impl UserInfo {
-    /// `namespace:name`; `None` for other users.
+    /// The user's service account as `namespace:name`. `None` if the user is not a service account.
     pub fn service_account(&self) -> Option<&str> {
         self.username.as_deref()?.strip_prefix(ACCOUNT_PREFIX)
     }
@@ -51,7 +53,7 @@ pub struct AllowedUsers {
     patterns: Vec<AccountPattern>,
 }
 
-/// A pattern for `namespace:name`. Each half is a glob.
+/// A pattern that matches service accounts, written `namespace:name`. Each half is a glob.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AccountPattern {
     namespace: Glob,
@@ -103,7 +105,7 @@ impl AccountPattern {
 }
 
 impl AllowedUsers {
-    /// Includes the built-in controllers.
+    /// Allows the service accounts that match `patterns`, in addition to the built-in controllers.
     #[expect(clippy::missing_panics_doc, reason = "the built-in patterns are constants that a test parses")]
     pub fn new(patterns: Vec<AccountPattern>) -> Self {
         let built_in = BUILT_IN.iter().map(|pattern| {

@@ -1,4 +1,4 @@
-//! The AdmissionReview of the response, in the API version of the request.
+//! Builds the AdmissionReview that the injector sends back. It has the same API version as the request.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -9,10 +9,12 @@ use super::finding::{PodFinding, cut};
 use super::patch::Patch;
 use super::request::Review;
 
-/// Kubernetes forwards up to this many bytes of warnings. If there are more, it truncates each to 256.
+/// Max total bytes of warnings that the API server passes on in full. Beyond this, it truncates each warning to 256
+/// characters.
 const MAX_WARNINGS: usize = 4096;
 const MAX_WARNING: usize = 256;
-/// Characters of the texts that an answer repeats. The API server's longest is a UID with 36.
+/// Max characters of each field that the answer echoes from the request: `uid`, `kind` and `apiVersion`. In real
+/// requests the longest is the UID, with 36.
 const MAX_REPEATED: usize = 256;
 
 #[derive(Debug, Serialize)]
@@ -38,7 +40,7 @@ pub(super) struct Response {
     pub patch_type: Option<&'static str>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
-    /// The API server writes these to its audit log, with the name of the webhook in front of each key.
+    /// Entries for the API server's audit log, which prefixes each key with the name of the webhook.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub audit_annotations: BTreeMap<&'static str, String>,
 }
@@ -68,7 +70,7 @@ impl Answer {
         !self.response.warnings.is_empty()
     }
 
-    /// `None` if the pod is not changed.
+    /// The JSON patch for the pod. `None` if the pod is not changed.
     pub fn patch(&self) -> Option<&Patch> {
         self.response.patch.as_ref()
     }
@@ -99,7 +101,8 @@ fn base64<S: serde::Serializer>(patch: &Option<Patch>, to: S) -> Result<S::Ok, S
     to.serialize_str(&patch.as_ref().map(Patch::to_base64).unwrap_or_default())
 }
 
-/// One line for each finding, truncated only if Kubernetes would do so.
+/// One single-line warning for each finding. If together they exceed `MAX_WARNINGS`, each is truncated as the API
+/// server would do it, and those that still do not fit are dropped.
 fn warnings(findings: &[impl ToString]) -> Vec<String> {
     let texts: Vec<String> =
         findings.iter().map(|finding| finding.to_string().replace(char::is_control, " ")).collect();

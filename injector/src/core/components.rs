@@ -1,7 +1,8 @@
-//! Containers of pluggable components, which Component resources declare.
+//! Prepares the containers of pluggable components for injection. A Component resource declares its container as JSON
+//! in the annotation `dapr.io/component-container`.
 //!
-//! Declared containers keep all their fields, also those newer than this code. An invalid declaration is skipped, so
-//! that one bad Component does not stop all pods of its namespace.
+//! Declared containers keep all their fields, including ones that this code does not know. An invalid declaration is
+//! skipped, so that one bad Component does not block all pods of its namespace.
 
 use std::collections::BTreeSet;
 
@@ -18,7 +19,7 @@ use super::parse::canonical_names;
 use super::pod::{self, Metadata, Pod, SIDECAR_NAME, or_null};
 use super::volumes::{empty_dir, mount};
 
-/// All fields of a container.
+/// The fields of a Kubernetes container. Keys of a declaration that differ from one only in case get this spelling.
 const FIELDS: [&str; 24] = [
     "name",
     "image",
@@ -52,14 +53,15 @@ const MAX_NAME: usize = 63;
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ComponentResource {
     pub name: String,
-    /// JSON of the container that serves it.
+    /// The JSON of the container that serves the Component, from its annotation.
     pub container: Option<String>,
-    /// App ids that may use it; empty means all.
+    /// IDs of the apps that may use the Component; empty means all.
     pub scopes: Vec<String>,
 }
 
 impl ComponentResource {
-    /// Returns `None` if the Component declares no container. Skips other fields, which may have 1.5 MiB.
+    /// Parses the JSON of a Component, and returns `None` if it declares no container. The `spec`, which may have 1.5
+    /// MiB, is skipped.
     pub fn read(json: &str) -> Option<Self> {
         #[derive(Default, Deserialize)]
         #[serde(default)]
@@ -75,15 +77,16 @@ impl ComponentResource {
     }
 }
 
-/// Containers to add, and their volumes.
+/// The containers of pluggable components to add to a pod, and the volumes that they need.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Additions {
     pub containers: Vec<Map<String, Value>>,
-    /// Volumes of the containers that the pod lacks.
+    /// An `emptyDir` for each volume that the containers mount and the pod lacks.
     pub volumes: Vec<Volume>,
 }
 
-/// A declared container, and its parsed fields.
+/// A container that a Component declares: all its JSON in `fields`, and a typed view of the fields that the injector
+/// needs in `read`.
 #[derive(Debug)]
 pub struct Declared {
     fields: Map<String, Value>,
@@ -105,7 +108,8 @@ impl Declared {
     }
 }
 
-/// The containers that `app_id` may use. If several have the same image, the first is used.
+/// Parses the containers of the Components that are in scope for `app_id`. Of several with the same image, only the
+/// first is kept. An invalid declaration is skipped and added to `findings`.
 pub fn injectable(
     app_id: &SidecarAppId,
     components: &[ComponentResource],
@@ -139,8 +143,9 @@ pub fn injectable(
     containers
 }
 
-/// Mounts the sockets folder in `containers`, and returns the volumes that they need and the pod lacks. Skips
-/// components that the pod already has (`own`).
+/// Prepares `containers` for the pod: gives each a unique name and a mount of the sockets `folder`, and collects the
+/// volumes that the pod lacks. A container is skipped if the pod already has one of that name and lists it in `own`,
+/// its `dapr.io/pluggable-components`.
 pub fn additions(pod: &Pod, containers: Vec<Declared>, own: &BTreeSet<String>, folder: &str) -> Additions {
     let mut taken: BTreeSet<String> = pod.all_containers().map(|container| container.name.clone()).collect();
     let is_brought = |name: &String| own.contains(name) && pod.all_containers().any(|found| found.name == *name);
@@ -164,7 +169,7 @@ pub fn additions(pod: &Pod, containers: Vec<Declared>, own: &BTreeSet<String>, f
     additions
 }
 
-/// `name`, with a number if another container has that name.
+/// Returns `name`, with a suffix such as `-2` if another container already has that name.
 fn free_name(name: &str, taken: &BTreeSet<String>) -> String {
     let numbered = (2..).map(|number| {
         let end = format!("-{number}");

@@ -1,4 +1,5 @@
-//! What an answer depends on, besides the review.
+//! The inputs that the injector's answer depends on besides the admission review itself: the installation's settings,
+//! the trust anchors, and the cached state of the cluster.
 
 use std::collections::BTreeMap;
 
@@ -7,13 +8,13 @@ use super::components::ComponentResource;
 use super::defaults::NamespaceDefaults;
 use super::installation::Installation;
 
-/// Input for the answer to any review.
+/// Everything that is needed to answer an admission review, besides the review itself.
 #[derive(Debug, Clone, Copy)]
 pub struct ReviewContext<'a> {
     pub installation: &'a Installation,
     /// Users that may have sidecars injected.
     pub allowed_users: &'a AllowedUsers,
-    /// PEM. `None` until the injector has its certificate.
+    /// The trust anchors in PEM. `None` until the injector has its certificate.
     pub trust_anchors: Option<&'a str>,
     pub token_volume: TokenVolume,
     pub cluster: &'a ClusterState,
@@ -22,44 +23,48 @@ pub struct ReviewContext<'a> {
     pub may_be_large: bool,
 }
 
-/// Whether a review may learn anything about the Components of its namespace.
+/// Whether the pod's controller is known to exist. Only then may the answer reveal anything about the Components of the
+/// pod's namespace, because anybody can send a review that names any namespace.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Ownership {
-    /// It may not, because it could be forged.
+    /// The controller was not verified, so the review may be forged. Components are not used.
     Unverified,
-    /// It may, because the pod's [controller](super::controller) exists.
+    /// The pod's [controller](super::controller) exists. Components are used.
     Verified,
-    /// It may not, but the pod stands for those of a workload, which will have a controller.
+    /// The pod was made from a workload's template to give advice. Components are not used, but the lack of a
+    /// controller is no problem, because the real pods will have one.
     Template,
 }
 
 /// The objects of the cluster that sidecars depend on.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct ClusterState {
-    /// `None` until the system Configuration was read.
+    /// The mTLS setting of the system Configuration `daprsystem`. `None` until that was read.
     pub mtls: Option<Mtls>,
-    /// Components with a container, by namespace.
+    /// The Components that declare the container of a pluggable component, by namespace.
     pub components: BTreeMap<String, Vec<ComponentResource>>,
-    /// Whether `components` covers all namespaces, so that a missing one has no Components.
+    /// Whether Components were listed cluster-wide, so that a namespace without an entry in `components` has none.
     pub has_all_components: bool,
-    /// Default annotations by Namespace. `None` until Namespaces were listed; empty if that is forbidden.
+    /// The default annotations that each Namespace sets for its pods. `None` until Namespaces were listed; empty if the
+    /// injector may not list them.
     pub namespaces: Option<BTreeMap<String, NamespaceDefaults>>,
 }
 
 impl ClusterState {
-    /// `None` if the Components of this namespace are unknown.
+    /// The Components of this namespace that declare a container. `None` if they are unknown, because they were not
+    /// listed.
     pub fn components_of(&self, namespace: &str) -> Option<&[ComponentResource]> {
         let found = self.components.get(namespace).map(Vec::as_slice);
         found.or(self.has_all_components.then_some(&[]))
     }
 
-    /// `None` if the Namespace sets no defaults, or is unknown.
+    /// The default annotations of a Namespace. `None` if it sets none, or is unknown.
     pub fn defaults_of(&self, namespace: &str) -> Option<&NamespaceDefaults> {
         self.namespaces.as_ref()?.get(namespace)
     }
 }
 
-/// Input for the sidecar of one pod, besides the pod itself.
+/// Everything that is needed to build the sidecar of one pod, besides the pod itself.
 #[derive(Debug, Clone, Copy)]
 pub struct PodContext<'a> {
     pub installation: &'a Installation,
@@ -69,24 +74,25 @@ pub struct PodContext<'a> {
     pub trust_anchors: &'a str,
     pub mtls: Mtls,
     pub token_volume: TokenVolume,
-    /// Components of the pod's namespace; empty unless the pod asks for them.
+    /// The Components of the pod's namespace. Empty unless the pod sets `dapr.io/inject-pluggable-components` and its
+    /// controller was verified.
     pub components: &'a [ComponentResource],
 }
 
 /// Whether sidecars use mTLS.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Mtls {
-    /// Also if the system Configuration does not exist, or was never read.
+    /// The default, which also applies if the system Configuration does not exist, or was never read.
     #[default]
     On,
-    /// Only if the Configuration has `spec.mtls.enabled: false`.
+    /// The system Configuration has `spec.mtls.enabled: false`.
     Off,
 }
 
-/// Whether sidecars get a volume with a token for sentry.
+/// Whether sidecars get a projected service account token, with which they authenticate to sentry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TokenVolume {
-    /// The injector has a token itself, so the cluster can project them.
+    /// Add the volume. The injector's own pod has a token, which shows that the cluster can project them.
     Project,
     Omit,
 }

@@ -1,7 +1,8 @@
-//! The controller that a pod names as its owner.
+//! Reads from a pod which controller owns it, so that the injector can verify that this controller exists.
 //!
-//! Every pod can reach the webhook's port and send a forged review. But the sender does not know the UID of a
-//! controller that it may not read. So a review proves its right to a namespace by naming a controller that exists there.
+//! Any pod can reach the webhook's port and send a forged admission review for any namespace. But a sender cannot know
+//! the UID of a controller that it may not read. So naming an existing controller with its UID proves access to that
+//! namespace.
 
 use literals::names::is_subdomain;
 use serde_json::value::RawValue;
@@ -16,7 +17,7 @@ const KINDS: [(&str, &str, &str); 5] = [
     ("batch/v1", "Job", "jobs"),
     ("v1", "ReplicationController", "replicationcontrollers"),
 ];
-/// These kinds, for messages.
+/// The kinds in `KINDS`, as text for messages.
 pub const KIND_NAMES: &str = "ReplicaSet, StatefulSet, DaemonSet, Job or ReplicationController";
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -28,12 +29,13 @@ pub struct Controller {
     pub plural: &'static str,
     pub namespace: String,
     pub name: String,
-    /// Random, so only users who may read the controller or its pods know it.
+    /// The controller's UID. It is random, so only users who may read the controller or its pods know it.
     pub uid: String,
 }
 
 impl Controller {
-    /// `None` if the pod has no controller of a built-in kind, or if its name is invalid.
+    /// Reads the controller from the pod's `ownerReferences`. `None` if it has none of a built-in kind, or if the
+    /// namespace, name or UID is malformed.
     pub fn of(namespace: &str, pod: &RawValue) -> Option<Self> {
         let owner = Owner::controller_of(pod)?;
         let is_its = |(api_version, kind, _): &&(_, _, _)| owner.api_version == *api_version && owner.kind == *kind;

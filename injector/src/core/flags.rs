@@ -1,7 +1,7 @@
-//! The command line of the sidecar, in upstream's order.
+//! Builds the sidecar's command line, with the flags in the same order as upstream's injector.
 //!
-//! The `dapr` CLI searches for a flag and reads the next element, so flag and value are separate elements except where
-//! `=` is written. Optional flags are added only if they are needed, because older sidecars exit on unknown flags.
+//! A flag and its value are normally separate arguments, because the `dapr` CLI searches for a flag and reads the next
+//! argument. Optional flags are added only if they are needed, because older sidecars exit on unknown flags.
 
 use rules::sidecar::{HTTP_PORT, PUBLIC_PORT, SOCKETS_PATH};
 
@@ -13,7 +13,7 @@ use super::pod::Pod;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CommandLine {
-    /// `/daprd`, or the debugger.
+    /// The program to run: `/daprd`, or the debugger `/dlv`.
     pub binary: &'static str,
     pub flags: Vec<String>,
 }
@@ -28,7 +28,8 @@ pub fn command_line(pod: &Pod, app_id: &SidecarAppId, options: &Options<'_>, con
     sizes(&mut flags, options);
     shutdown_and_scheduler(&mut flags, options, context);
     for (key, flag) in &context.installation.annotation_flags {
-        // One word, which also suits a boolean, and in which a value cannot become another flag.
+        // A single argument `flag=value` also works for boolean flags, and keeps the value from being read as another
+        // flag.
         flags.0.extend(pod.annotation(key).filter(|value| !value.is_empty()).map(|value| format!("{flag}={value}")));
     }
     CommandLine { binary, flags: flags.0 }
@@ -60,6 +61,7 @@ impl Flags {
     }
 }
 
+/// If debugging is enabled, adds the arguments that make delve run daprd. Returns the program to start.
 fn debugger(flags: &mut Flags, options: &Options<'_>) -> &'static str {
     let Some(port) = options.container.debug_port else {
         return "/daprd";
@@ -135,7 +137,8 @@ fn sizes(flags: &mut Flags, options: &Options<'_>) {
     flags.maybe("--dapr-http-read-buffer-size", options.api.http_read_buffer_size);
     flags.maybe("--read-buffer-size", options.api.read_buffer_size);
     if options.api.socket_path.is_some() {
-        // The annotation contains the folder in the app's containers. Here it is always the same.
+        // The annotation names the sockets folder in the app's containers. In the sidecar, that folder has a fixed
+        // path.
         flags.pair("--unix-domain-socket", SOCKETS_PATH);
     }
 }
@@ -144,7 +147,7 @@ fn shutdown_and_scheduler(flags: &mut Flags, options: &Options<'_>, context: &Po
     flags.maybe("--dapr-block-shutdown-duration", options.lifecycle.block_shutdown_duration);
     flags.maybe("--actors-disseminate-timeout", options.control.disseminate_timeout);
     flags.maybe("--actors-placement-startup-timeout", options.control.placement_startup_timeout);
-    // Without `-a` it is the name of the headless Service.
+    // The Service with the suffix `-a` has a stable cluster IP. `dapr-scheduler-server` is the headless one.
     let default = || context.installation.service("dapr-scheduler-server-a", 443);
     let scheduler = options.control.scheduler_address.map(str::to_owned);
     flags.maybe("--scheduler-host-address", scheduler.or_else(|| context.installation.scheduler.then(default)));

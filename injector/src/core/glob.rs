@@ -1,7 +1,8 @@
-//! Patterns for names of service accounts, as in Go's `path.Match`.
+//! Glob patterns for the names of service accounts, with the syntax of Go's `path.Match`.
 //!
-//! `*` matches any number of characters except `/`, `?` one of them, `[a-z]` a class, `[^a-z]` its negation, and `\c`
-//! the character `c`. Invalid patterns are found by the parser, so matching cannot fail.
+//! `*` matches any number of characters except `/`, and `?` matches one such character. `[a-z]` is a character class,
+//! `[^a-z]` a negated one, and `\c` matches the character `c` literally. Invalid patterns are rejected when they are
+//! parsed, so matching cannot fail.
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Glob {
@@ -40,8 +41,8 @@ impl Glob {
     /// Whether the pattern matches the whole text.
     pub fn matches(&self, text: &str) -> bool {
         let (mut token, mut rest) = (0, text);
-        // Position of the last `*`, and the text after what it has matched so far. After a mismatch it matches one more
-        // character. Earlier ones need no retry.
+        // The backtracking point: the index of the last `*`, and the text after what it has matched so far. On a
+        // mismatch, that `*` consumes one more character. Earlier stars never need to be revisited.
         let mut retry: Option<(usize, &str)> = None;
         loop {
             let mut following = rest.chars();

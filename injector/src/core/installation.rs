@@ -1,4 +1,5 @@
-//! Settings of the installation, which are the same for all sidecars.
+//! The settings of the Dapr installation that apply to all sidecars. They come from the injector's flags and
+//! environment variables, which the chart sets.
 
 use std::collections::BTreeMap;
 
@@ -17,47 +18,49 @@ pub struct Installation {
     pub cluster_domain: String,
     pub image: String,
     pub pull_policy: PullPolicy,
-    /// The service that distributes actors.
+    /// The service that tells sidecars where each actor runs.
     pub actors: Actors,
-    /// `name:address` of the service for reminders.
+    /// Value of the sidecars' flag `--reminders-service`, as `name:address`. `None` omits the flag.
     pub reminders: Option<String>,
     /// Whether sidecars get the address of the scheduler.
     pub scheduler: bool,
     pub security: Security,
-    /// Whether to set `DAPR_HOST_IP`.
+    /// Whether sidecars get their pod's IP address in `DAPR_HOST_IP`.
     pub downward_apis: bool,
-    /// Which sidecars are native ones by default.
+    /// Which pods get a native sidecar if they do not set `dapr.io/enable-native-sidecar`.
     pub native_sidecars: NativeSidecars,
     /// Whether native sidecars start before the pod's init containers.
     pub native_sidecar_first: bool,
     /// Whether pods get sysctls for short TCP keepalives.
     pub tcp_keepalive: bool,
-    /// Whether `GOMEMLIMIT` follows from a sidecar's memory limit.
+    /// Whether to set `GOMEMLIMIT` from the sidecar's memory limit.
     pub go_mem_limit: bool,
     pub empty_dir_size_limit: Option<Quantity>,
-    /// If a pod has one of these tolerations, the sidecar's `command` is set.
+    /// In pods with one of these tolerations, the sidecar gets an explicit `command`, which bypasses the entry point of
+    /// its image.
     pub entrypoint_tolerations: Vec<Toleration>,
     pub default_resources: Option<ResourceRequirements>,
-    /// Values for pods without the annotation. Keys include `dapr.io/`.
+    /// Default values for annotations that neither a pod nor its Namespace sets, by the full key including `dapr.io/`.
     pub annotation_defaults: BTreeMap<String, String>,
-    /// Annotations that this release does not know, and the flags of daprd that get their values.
+    /// Further annotations from `--annotation-flags`, each with the daprd flag that gets its value. They allow flags
+    /// that are newer than this injector.
     pub annotation_flags: BTreeMap<String, String>,
-    /// Default mount path of the sockets of components.
+    /// Default mount path of the folder with the sockets of pluggable components.
     pub sockets_folder: String,
 }
 
 impl Installation {
-    /// Address of a Service of the control plane.
+    /// The fully qualified `host:port` of a Service in the control plane's namespace.
     pub fn service(&self, name: &str, port: u32) -> String {
         format!("{name}.{}.svc.{}:{port}", self.namespace, self.cluster_domain)
     }
 }
 
-/// Which sidecars are init containers with `restartPolicy: Always`.
+/// Which pods get a native sidecar, which is an init container with `restartPolicy: Always`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum NativeSidecars {
     Never,
-    /// Those of Jobs, which would otherwise not end.
+    /// Only the pods of Jobs, which an ordinary sidecar would keep from completing.
     Jobs,
     Always,
 }
@@ -81,7 +84,7 @@ impl PullPolicy {
 }
 
 impl From<&str> for PullPolicy {
-    /// `IfNotPresent` for unknown values.
+    /// Parses a value of `imagePullPolicy`. Unknown values mean `IfNotPresent`.
     fn from(text: &str) -> Self {
         match text {
             "Always" => Self::Always,
@@ -91,10 +94,10 @@ impl From<&str> for PullPolicy {
     }
 }
 
-/// The service that distributes actors.
+/// The service that tells sidecars where each actor runs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Actors {
-    /// None, unless a pod names an address of placement.
+    /// Actors are disabled, except in pods that set `dapr.io/placement-host-address`.
     Off,
     /// Placement at this address.
     Placement(String),
@@ -102,7 +105,7 @@ pub enum Actors {
     Other(String),
 }
 
-/// Fields of the security context that the installation determines.
+/// The fields of the sidecar's security context that the installation determines.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Security {
     pub run_as_non_root: bool,

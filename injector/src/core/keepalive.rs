@@ -1,18 +1,21 @@
-//! Short TCP keepalives for a pod.
+//! Sysctls that give a pod short TCP keepalives, so that its sidecar notices a dead connection to placement.
 //!
-//! daprd sends placement nothing while its actor types stay the same, and uses the system's keepalives, which begin after
-//! two hours. If the node of its replica fails, it keeps its table that long, while its actors move after 30 s. Nothing
-//! that the control plane sends can reach it, so only the pod's own kernel settings can end that connection.
+//! daprd sends nothing to placement while its actor types stay the same, and relies on the kernel's keepalives, which
+//! by default begin after two hours. If the node of its placement replica fails, the sidecar keeps its old table of
+//! actor hosts for that long, although its actors are moved to other pods after 30 s. The control plane cannot reach
+//! the sidecar then, so only the pod's own kernel settings can end the connection.
 
 use k8s_openapi::api::core::v1::Sysctl;
 
 use super::pod::{Os, Pod};
 
 const PREFIX: &str = "net.ipv4.tcp_keepalive_";
-/// A silent connection ends after 10 + 3 × 3 seconds. They apply to IPv6 too.
+/// Suffixes and values of the sysctls. A dead connection is closed after 10 s of silence and 3 probes at intervals of 3
+/// s. Despite `ipv4` in their names, they apply to IPv6 too.
 const SETTINGS: [(&str, &str); 3] = [("time", "10"), ("intvl", "3"), ("probes", "3")];
 
-/// Empty if the pod has chosen keepalives of its own, or if Kubernetes would refuse it with sysctls.
+/// The keepalive sysctls to add to the pod. Empty if it sets any of them itself, or if Kubernetes would reject them
+/// because the pod uses the host's network or Windows.
 pub fn sysctls(pod: &Pod) -> Vec<Sysctl> {
     let mut own = pod.spec.security_context.iter().flat_map(|security| &security.sysctls);
     // Kubernetes also accepts slashes between the parts of a name.

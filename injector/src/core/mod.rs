@@ -9,7 +9,8 @@
 //! 4. [`plan`] decides what the pod gets. [`sidecar`], [`flags`], [`volumes`] and [`components`] create the parts.
 //! 5. [`patch`] converts the plan into a JSON patch, and [`answer`] has the format of the response.
 //!
-//! [`advice`] sends the pods of a workload the same way, without a patch.
+//! [`advice`] runs the pod template of a workload through the same steps, but returns only warnings or a rejection, and
+//! no patch.
 //!
 //! The modules that read and check a pod are in `crates/rules`, because `kubectl dapr analyze` uses them too.
 

@@ -1,4 +1,7 @@
-//! Messages for the controllers of pods without a sidecar. Controllers drop the warnings that are meant for users.
+//! Decides whether a review results in a Kubernetes Event on the pod's controller, and with which text.
+//!
+//! A pod that gets no working sidecar needs such an Event, because controllers drop the admission warnings that are
+//! meant for users.
 
 use super::controller::Controller;
 use super::finding::PodFinding;
@@ -15,7 +18,8 @@ pub struct Notice {
 }
 
 impl Notice {
-    /// `None` for dry runs, for pods without a controller, and for pods that got what they asked for.
+    /// The Event for a pod that was skipped or rejected, or whose existing sidecar cannot start. `None` for other
+    /// outcomes, for dry runs, and for pods without a controller of a built-in kind.
     pub(super) fn of(request: &Request<'_>, outcome: &Outcome, findings: &[PodFinding]) -> Option<Self> {
         let (reason, note) = match outcome {
             Outcome::AlmostAsked | Outcome::Unlisted { .. } => {
@@ -25,7 +29,8 @@ impl Notice {
             Outcome::HasSidecar => ("SidecarCannotStart", findings.first()?.to_string()),
             Outcome::Injected | Outcome::NotAPod | Outcome::NotAsked => return None,
         };
-        // The pod may have been refused for its size, and its list of owners can take 30 times the memory of its text.
+        // Check the size again: the pod may have been rejected as too large, and parsing its `ownerReferences` can take
+        // 30 times the memory of their text.
         let pod = request.object.filter(|pod| !request.dry_run && size::check_json(pod.get()).is_ok())?;
         Some(Self { controller: Controller::of(&request.namespace, pod)?, reason, note })
     }

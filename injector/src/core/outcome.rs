@@ -1,4 +1,4 @@
-//! Whether a pod gets a sidecar, or why not.
+//! The result of a pod's admission review: whether the pod gets a sidecar, and if not, why.
 
 use std::collections::BTreeMap;
 
@@ -9,21 +9,24 @@ use super::size::TooLarge;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Outcome {
     Injected,
+    /// The pod already has a container `daprd`.
     HasSidecar,
     NotAPod,
+    /// The pod does not ask for a sidecar with `dapr.io/enabled`.
     NotAsked,
     /// `dapr.io/enabled` has a value such as `yes` instead of `true`.
     AlmostAsked,
-    /// The user is not allowed to have sidecars injected.
+    /// The user who creates the pod is not allowed to have sidecars injected. The pod is admitted without one.
     Unlisted {
-        /// The name in quotes, truncated if it is long.
+        /// The user's name in quotes, truncated if it is long.
         username: String,
     },
     Denied(Denial),
 }
 
 impl Outcome {
-    /// The [names](Self::name) of all outcomes for a pod that asked for a sidecar and got none.
+    /// The [label values](Self::name) of all outcomes in which a pod asked for a sidecar and got none. The metric's
+    /// series for them are created at the start, so that alerts see their first increase.
     pub const WITHOUT_SIDECAR: [(&'static str, &'static str); 11] = [
         ("almost_asked", ""),
         ("unlisted", ""),
@@ -38,7 +41,7 @@ impl Outcome {
         ("denied", "app_id"),
     ];
 
-    /// Values of the labels `outcome` and `reason`, also used in the audit log.
+    /// Values of the metric labels `outcome` and `reason`. The audit log uses them too.
     pub fn name(&self) -> (&'static str, &'static str) {
         match self {
             Self::Injected => ("injected", ""),
@@ -51,8 +54,10 @@ impl Outcome {
         }
     }
 
-    /// Entry for the audit log of the API server. A pod with a sidecar has none: usually the API server calls the injector
-    /// again after another webhook, and it logs a warning for each entry that differs from the one before.
+    /// The annotation for the API server's audit log; empty if the review concerns no injection.
+    ///
+    /// It is also empty for a pod that already has its sidecar. That is usually a reinvocation after another webhook
+    /// has changed the pod, and the API server logs a warning if the annotation differs from that of the first call.
     pub fn audit(&self) -> BTreeMap<&'static str, String> {
         let text = match self.name() {
             ("not_a_pod" | "not_asked" | "has_sidecar", _) => return BTreeMap::new(),
@@ -63,7 +68,7 @@ impl Outcome {
     }
 }
 
-/// Why a request is refused. The texts are upstream's, where upstream has one.
+/// Why a pod is rejected. The messages match those of upstream's injector, where it has one.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Denial {
     #[error("could not decode the admission review: {0}")]
@@ -80,7 +85,8 @@ pub enum Denial {
     /// The pod needs the Components of its namespace, but they are unknown. The name is quoted.
     #[error("error when fetching components: the API server did not list those of namespace {namespace}")]
     UnknownComponents { namespace: String },
-    /// It has the same text for every cause, so that it tells nobody which controllers exist.
+    /// The pod asks for the containers of Components, but its controller could not be verified. The message is the same
+    /// for every cause, so that it does not reveal which controllers exist.
     #[error(
         "pluggable components cannot be injected: the pod's controller owner could not be verified; with \
          dapr.io/inject-pluggable-components, metadata.ownerReferences must name a {KIND_NAMES} that the injector can \
@@ -95,7 +101,7 @@ pub enum Denial {
 }
 
 impl Denial {
-    /// Value of the label `reason`. [`Outcome::WITHOUT_SIDECAR`] must have each.
+    /// Value of the metric label `reason`. Each must also be listed in [`Outcome::WITHOUT_SIDECAR`].
     fn name(&self) -> &'static str {
         match self {
             Self::Undecodable(_) => "undecodable",

@@ -1,8 +1,8 @@
-//! Converts an injection into a JSON patch for its pod.
+//! Converts an [`Injection`], the plan of what a pod gets, into a JSON patch for that pod.
 //!
 //! The patch has only `add` operations in a fixed order, so the same pod always gets the same bytes. It replaces
-//! nothing, so unknown fields survive. Indices are those of the incoming pod: additions go to the end of a list, and
-//! those that belong before existing items come last in the patch.
+//! nothing, so fields that the injector does not know survive. List indices refer to the incoming pod. They stay valid
+//! because new items are appended, and insertions before existing items come last in the patch.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -24,7 +24,7 @@ const INIT_CONTAINERS: &str = "/spec/initContainers";
 #[derive(Debug, Clone, Default, Serialize)]
 #[serde(transparent)]
 pub struct Patch {
-    /// As text, because a tree of JSON values would need a hash table for each object.
+    /// The operations as serialized JSON, because a tree of JSON values would need a hash table for each object.
     operations: Vec<Box<RawValue>>,
 }
 
@@ -36,7 +36,8 @@ struct Operation<T> {
 }
 
 impl Patch {
-    /// Also adds an annotation. The object must already have some.
+    /// Appends an operation that adds an annotation. The pod must already have `metadata.annotations`, or the patch
+    /// fails.
     #[must_use]
     pub fn annotated(mut self, key: &str, value: &str) -> Self {
         self.add(format!("/metadata/annotations/{}", key.replace('/', "~1")), value);
@@ -47,7 +48,7 @@ impl Patch {
         self.operations.is_empty()
     }
 
-    /// The encoding for admission responses.
+    /// The patch as base64-encoded JSON, which is its format in an admission response.
     #[expect(clippy::missing_panics_doc, reason = "plain JSON can always be written")]
     pub fn to_base64(&self) -> String {
         let json = serde_json::to_vec(self).expect("a patch holds plain JSON");
@@ -69,7 +70,7 @@ pub fn patch(pod: &Pod, injection: &Injection) -> Patch {
         patch.add(LABELS, json!({}));
     }
     let has_volumes = add_volumes(&mut patch, pod, &injection.volumes);
-    // An insertion moves later containers, so it must be the last operation.
+    // Inserting the sidecar at an index shifts the containers after it, so that must be done last.
     let inserted_at = if let Place::InitContainers(index) = injection.place { index } else { None };
     if inserted_at.is_none() {
         add_sidecar(&mut patch, pod, injection);
@@ -80,7 +81,7 @@ pub fn patch(pod: &Pod, injection: &Injection) -> Patch {
     let is_component = |container: &Container| {
         injection.components.as_ref().is_some_and(|found| found.names.contains(&container.name))
     };
-    // Init containers that start after the sidecar can use it.
+    // Init containers that start after the sidecar can use it, so they get the same variables and mount as the app.
     let served = || places(INIT_CONTAINERS, &pod.spec.init_containers).skip(inserted_at.unwrap_or(usize::MAX));
     let containers = || places(CONTAINERS, &pod.spec.containers).chain(served());
     let applications = || containers().filter(|(_, container)| !is_component(container));
@@ -107,7 +108,7 @@ fn places<'a>(list: &'static str, containers: &'a [Container]) -> impl Iterator<
     containers.iter().enumerate().map(move |(at, container)| (format!("{list}/{at}"), container))
 }
 
-/// Returns whether the pod now has a list of volumes.
+/// Adds those of the `new` volumes that the pod lacks. Returns whether `spec.volumes` exists after that.
 fn add_volumes(patch: &mut Patch, pod: &Pod, new: &[Volume]) -> bool {
     if pod.spec.volumes.is_empty() {
         if !new.is_empty() {
@@ -130,7 +131,8 @@ fn add_sysctls(patch: &mut Patch, pod: &Pod, new: &[Sysctl]) {
     }
 }
 
-/// The sidecar searches for components only at its start, so they must start before it.
+/// Adds the containers of pluggable components, and then the sidecar. They come first because the sidecar looks for
+/// their sockets only at its start.
 fn add_sidecar(patch: &mut Patch, pod: &Pod, injection: &Injection) {
     let (list, index) = match injection.place {
         Place::Containers => (CONTAINERS, None),
@@ -176,8 +178,10 @@ fn add_mount(patch: &mut Patch, path: &str, container: &Container, new: &VolumeM
     }
 }
 
-/// `has_volumes`: whether the pod now has a list of volumes. Upstream checks the incoming pod instead, and so
-/// overwrites the volumes that it has just added.
+/// Adds the volumes of pluggable components, and gives the pod's own component containers the sockets folder.
+///
+/// `has_volumes` says whether `spec.volumes` exists after the operations so far. Upstream checks the incoming pod
+/// instead, and so overwrites the volumes that it has just added.
 fn add_components(patch: &mut Patch, pod: &Pod, components: &Components, has_volumes: bool) {
     if !has_volumes {
         patch.add(VOLUMES, [&components.volume]);

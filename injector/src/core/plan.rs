@@ -1,4 +1,5 @@
-//! Decides everything that a pod gets together with its sidecar.
+//! Plans an injection: the sidecar's container and its position, and the volumes, variables, labels and sysctls that
+//! the pod gets with it. The module `patch` turns the plan into a JSON patch.
 
 use std::collections::BTreeSet;
 
@@ -18,6 +19,7 @@ use super::pod::Pod;
 use super::sidecar::{self, PlanParts};
 use super::volumes::{self, mount};
 
+/// Everything that is added to one pod.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Injection {
     /// Value of the label `dapr.io/app-id`.
@@ -25,40 +27,43 @@ pub struct Injection {
     /// Value of the label `dapr.io/metrics-enabled`.
     pub metrics: bool,
     pub container: Container,
-    /// List and position of the sidecar's container.
+    /// Where in the pod the sidecar's container goes.
     pub place: Place,
     /// Volumes that the pod gets unless it has one with that name.
     pub volumes: Vec<Volume>,
     /// Environment variables for all containers of the app.
     pub app_env: Vec<EnvVar>,
-    /// Mount for all containers of the app.
+    /// The mount of the sidecar's Unix sockets for all containers of the app, if the pod asks for sockets.
     pub app_mount: Option<VolumeMount>,
     pub components: Option<Components>,
     pub sysctls: Vec<Sysctl>,
 }
 
-/// List and position of the sidecar's container.
+/// Where in the pod the sidecar's container goes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Place {
+    /// At the end of `spec.containers`.
     Containers,
-    /// `spec.initContainers`, at this index or at the end.
+    /// Into `spec.initContainers` as a native sidecar: at this index, or with `None` at the end.
     InitContainers(Option<usize>),
 }
 
+/// What a pod gets for its pluggable components.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Components {
-    /// Volume with their sockets.
+    /// The volume in which the components create their Unix sockets.
     pub volume: Volume,
     pub mount: VolumeMount,
     /// Environment variables with the path of the sockets.
     pub env: [EnvVar; 2],
-    /// The pod's own containers that are components.
+    /// Names of the pod's own containers that are pluggable components.
     pub names: BTreeSet<String>,
-    /// Containers that are added for Component resources.
+    /// The containers that Component resources declare, which are added to the pod.
     pub additions: Additions,
 }
 
-/// Adds the problems to `findings` that depend on the image, the place of the sidecar, or components.
+/// Plans the injection into `pod`. Problems that depend on the sidecar's image, its position or pluggable components
+/// are appended to `findings`.
 pub fn plan(
     pod: &Pod,
     app_id: SidecarAppId,
@@ -91,7 +96,8 @@ pub fn plan(
         findings.extend(endless_job(pod, options));
     } else {
         let late: Vec<PodFinding> = late_components(pod, options).collect();
-        // The app must not wait for a sidecar that waits for a debugger, or for containers that start later.
+        // Omit the startup probe if the sidecar waits for a debugger, or needs components that start after it. The
+        // probe would hold back the other containers.
         let is_waited_for = late.is_empty() && options.container.debug_port.is_none();
         container = sidecar::native(container, if is_waited_for { options.lifecycle.startup_threshold } else { 0 });
         findings.extend(late);

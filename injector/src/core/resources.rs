@@ -1,7 +1,8 @@
 //! Resource requests and limits of the sidecar.
 //!
-//! The installation's defaults apply only if a pod has no valid annotation for resources. Otherwise a default limit
-//! could be lower than the pod's request. If one quantity is invalid, all four annotations are ignored.
+//! If one of the four annotations for CPU and memory is invalid, all four are ignored. The installation's defaults
+//! apply only if the annotations set nothing. The two are never mixed, because a default limit could be lower than the
+//! pod's request.
 
 use std::collections::BTreeMap;
 
@@ -12,21 +13,24 @@ use literals::quantity::{self, NotAQuantity};
 use super::env::plain;
 use super::options::ContainerOptions;
 
-/// The size near which Go collects garbage more often. Go itself does not read the container's memory limit.
+/// The variable with Go's soft memory limit, near which it collects garbage more often. Go does not read the
+/// container's memory limit by itself.
 const GO_MEM_LIMIT: &str = "GOMEMLIMIT";
-/// Its part of that limit. The rest is for memory that Go does not count, such as the program's code.
+/// `GOMEMLIMIT` as a fraction of the container's memory limit. The remainder is for memory that Go does not count, such
+/// as the program's code.
 const GO_SHARE: f64 = 0.9;
 
-/// From the annotations, or else from `default`.
+/// The sidecar's requests and limits: from the pod's annotations, or else from `default`.
 pub fn resources(options: &ContainerOptions<'_>, default: Option<&ResourceRequirements>) -> ResourceRequirements {
     let annotated = annotated(options).ok().filter(|found| *found != ResourceRequirements::default());
     annotated.or_else(|| default.cloned()).unwrap_or_default()
 }
 
-/// `None` if the sidecar has no memory limit, or if `env` has the variable already.
+/// The variable `GOMEMLIMIT` for a sidecar with these resources. `None` if it has no memory limit, or if `env` already
+/// sets the variable.
 pub fn go_mem_limit(resources: &ResourceRequirements, env: &[EnvVar]) -> Option<EnvVar> {
     let bytes = (quantity::parse(&resources.limits.as_ref()?.get("memory")?.0).ok()? * GO_SHARE).floor();
-    // Kubernetes takes 0 for no limit, and Go does not start with a number that exceeds 63 bits.
+    // In Kubernetes a limit of 0 means no limit, and Go does not start if the number exceeds 63 bits.
     let is_needed = (1.0..9e18).contains(&bytes) && env.iter().all(|variable| variable.name != GO_MEM_LIMIT);
     is_needed.then(|| plain(GO_MEM_LIMIT, &bytes.to_string()))
 }

@@ -1,10 +1,11 @@
-//! Answers an admission review.
+//! Answers the admission review of a pod: injects the sidecar, admits the pod without one, or rejects it.
 //!
-//! The checks have upstream's order: a pod that asks for no sidecar is accepted before the user is checked, whatever
-//! the pod contains.
+//! The checks run in the same order as in upstream's injector. In particular, a pod that asks for no sidecar is
+//! admitted before its creator is checked, whatever else the pod contains.
 //!
-//! A review waits for nothing. If it lacks a verified controller or room for a large patch, it says so, together with the
-//! answer that holds without them. The webhook then tries to get them, and repeats the review.
+//! [`review()`] never waits. If it needs the pod's controller to be verified, or permission to build a large patch, it
+//! says so in its result, along with the answer to send if that fails. The webhook then tries to obtain what is
+//! missing, and runs the review again.
 
 use serde_json::value::RawValue;
 
@@ -26,14 +27,16 @@ use super::pod::{Enabled, Pod};
 use super::request::{Request, Review};
 use super::size;
 
-/// With this annotation, a dry run shows anybody the sidecar that a controller would get. Other dry runs show what would
-/// really happen.
+/// The annotation for a preview: in a dry run, it lets any user see the sidecar that a controller's pod would get.
+/// Without it, a dry run shows what would really happen for that user.
 const PREVIEW: &str = "sidecar-injector.dapr.io/preview";
+/// Max characters of a JSON parser's error that an answer repeats.
 const MAX_ERROR: usize = 300;
-/// All annotations of an object may have 256 KiB. A pod below this size has room for another one.
+/// Size of a pod's JSON, in bytes, below which the injector adds the annotation that explains a skipped injection.
+/// Kubernetes limits all annotations together to 256 KiB, so a smaller pod certainly has room for it.
 const MAX_ANNOTATED: usize = 250 << 10;
 
-/// The answer, and information for logs, metrics and Events.
+/// The result of a review: the answer for the API server, and information for logs, metrics and Events.
 #[derive(Debug)]
 pub struct Reviewed {
     pub answer: Answer,
@@ -41,10 +44,10 @@ pub struct Reviewed {
     pub findings: Vec<PodFinding>,
     /// Event for the pod's controller.
     pub notice: Option<Notice>,
-    /// The pod asks for the containers of Components, and would get them if this controller were verified.
+    /// Set if the pod asks for the containers of Components, and would get them once this controller is verified.
     pub unverified: Option<Controller>,
     pub namespace: String,
-    /// Empty if the app id is invalid.
+    /// The pod's app id, for metrics and logs. Empty if it is invalid, or if the review ended before it was read.
     pub app_id: String,
 }
 
@@ -106,7 +109,7 @@ fn is_preview(request: &Request<'_>, pod: &Pod) -> bool {
 }
 
 fn read_pod(request: &Request<'_>) -> Result<Pod, Denial> {
-    // Text of upstream.
+    // The message is the one that upstream's injector gives for a missing object.
     let object = request.object.ok_or_else(|| Denial::Object("unexpected end of JSON input".to_owned()))?;
     size::check_json(object.get())?;
     let pod: Pod = serde_json::from_str(object.get()).map_err(|error| Denial::Object(shown(&error)))?;
@@ -121,7 +124,8 @@ fn refuse_user(request: &Request<'_>) -> Decision {
     skip(request, Outcome::Unlisted { username }, finding)
 }
 
-/// The pod gets no sidecar, but an annotation with the reason, because its controller drops the warning.
+/// Admits the pod without a sidecar. The reason is also written into an annotation of the pod, because its controller
+/// drops admission warnings.
 fn skip(request: &Request<'_>, outcome: Outcome, finding: PodFinding) -> Decision {
     let has_annotations = |pod: &&RawValue| matches!(Enabled::of(pod), Ok(Enabled::Yes | Enabled::Almost(_)));
     let pod = request.object.filter(|pod| pod.get().len() < MAX_ANNOTATED).filter(has_annotations);
@@ -142,7 +146,9 @@ fn inject(mut pod: Pod, request: &Request<'_>, context: &ReviewContext<'_>) -> R
     let options = Options::of(&pod);
     let is_unverified = options.components.inject && context.ownership == Ownership::Unverified;
     let unverified = request.object.filter(|_| is_unverified).and_then(|pod| Controller::of(namespace, pod));
-    // A refused preview would block the restart of its workload, and a default would refuse every bare pod.
+    // Without a verified controller the pod is rejected, with two exceptions that get only the sidecar and a warning.
+    // One is a preview, whose rejection would block `kubectl dapr restart`. The other is a pod without a controller
+    // that has the annotation only from a default, which would otherwise reject every bare pod.
     if is_unverified && !is_preview(request, &pod) && (asks_itself || unverified.is_some()) {
         return Ok(Decision { unverified, ..Denial::UnverifiedOwner.into() });
     }
@@ -159,14 +165,14 @@ fn inject(mut pod: Pod, request: &Request<'_>, context: &ReviewContext<'_>) -> R
         return Ok(Decision { unverified, ..Denial::Busy { patch: bytes }.into() });
     }
     let mut findings = check_pod(&pod, &options);
-    // A default annotation may have no effect until a pod enables it, which is not a problem.
+    // A default may have no effect until a pod turns on the feature that it configures. That is not worth a warning.
     findings.retain(|found| !matches!(found.problem, Problem::Unused { .. }) || !defaults.has(&found.place));
     findings.retain(|found| !context.installation.annotation_flags.contains_key(&found.place));
     findings.extend_from_slice(defaults.findings());
     findings.extend(is_unverified.then(without_components));
     let injection = plan(&pod, app_id, &options, &pod_context, &mut findings);
     let mut patch = patch(&pod, &injection);
-    // Sentry and the operator read this annotation.
+    // If `dapr.io/config` comes from a default, write it into the pod, because sentry and the operator read it there.
     if let Some(config) = pod.annotation(CONFIG.key).filter(|_| !has_config) {
         patch = patch.annotated(CONFIG.key, config);
     }
@@ -175,7 +181,8 @@ fn inject(mut pod: Pod, request: &Request<'_>, context: &ReviewContext<'_>) -> R
     Ok(Decision { patch: Some(patch), findings, unverified, ..Outcome::Injected.into() })
 }
 
-/// The only place where a review reads Components. Warnings and refusals would reveal them as well as a patch does.
+/// The Components that the pod may use: none unless its controller is verified. This is the only place where a review
+/// reads Components, because warnings and rejections would leak them just as a patch would.
 fn components<'a>(namespace: &str, context: &ReviewContext<'a>) -> Result<&'a [ComponentResource], Denial> {
     if context.ownership != Ownership::Verified {
         return Ok(&[]);
@@ -191,7 +198,7 @@ fn without_components() -> PodFinding {
     PodFinding::new(INJECT_COMPONENTS.key, Problem::Missing { what }, Effect::Ignored)
 }
 
-/// Errors of the JSON parser contain the input, which may have megabytes.
+/// The error's message, truncated. Errors of the JSON parser quote the input, which may have megabytes.
 fn shown(error: &serde_json::Error) -> String {
     cut(&error.to_string(), MAX_ERROR).into_owned()
 }

@@ -17,14 +17,14 @@ use super::options::{Options, ProbeTimes};
 use super::pod::{Os, Pod, SIDECAR_NAME};
 use super::resources::{go_mem_limit, resources};
 
-/// Parts of the plan that the container depends on.
+/// The inputs for the sidecar's container that the module `plan` has already worked out.
 #[derive(Debug)]
 pub struct PlanParts<'a> {
     pub pod: &'a Pod,
     pub app_id: &'a SidecarAppId,
-    /// Mounts of the sidecar, without the sockets of components.
+    /// The sidecar's volume mounts, except for `component_mount`.
     pub mounts: Vec<VolumeMount>,
-    /// Mount with the sockets of components, if there are any.
+    /// The mount with the sockets of pluggable components, if the pod has any.
     pub component_mount: Option<&'a VolumeMount>,
 }
 
@@ -62,11 +62,12 @@ pub fn container(options: &Options<'_>, context: &PodContext<'_>, parts: PlanPar
     }
 }
 
-/// Makes `container` a native sidecar. Containers after it start when its API answers, or after `most_seconds`; with 0
-/// they do not wait.
+/// Makes `container` a native sidecar, with a startup probe that holds back later containers until the sidecar's API
+/// answers. The probe fails after `most_seconds`, and the kubelet then restarts the sidecar. With 0 there is no probe,
+/// and later containers do not wait.
 pub fn native(container: Container, most_seconds: i32) -> Container {
     let startup = Probe {
-        // `/v1.0/healthz` would wait for the app's port, and the app waits for this probe.
+        // `/v1.0/healthz` would deadlock: it waits for the app's port, while the app waits for this probe.
         http_get: Some(http_get("/v1.0/healthz/outbound")),
         period_seconds: Some(1),
         failure_threshold: Some(most_seconds),
@@ -98,8 +99,8 @@ fn tolerates_any(wanted: &[Toleration], found: &[Toleration]) -> bool {
     wanted.iter().any(|wanted| found.iter().any(|found| tolerates(found, wanted)))
 }
 
-/// Whether a pod with `toleration` tolerates the taint that the toleration `node` is meant for. The rules are those of
-/// Kubernetes.
+/// Whether the pod's `toleration` matches `node`, a configured toleration that describes a node's taint. Effect, key
+/// and value are compared as Kubernetes compares a toleration with a taint.
 fn tolerates(toleration: &Toleration, node: &Toleration) -> bool {
     let [(effect, taint), (key, node_key), (value, node_value)] =
         [(&toleration.effect, &node.effect), (&toleration.key, &node.key), (&toleration.value, &node.value)]
@@ -163,7 +164,7 @@ fn token(secret: Option<&str>, name: &str) -> Option<EnvVar> {
 fn security_context(options: &Options<'_>, installation: &Installation, os: Os, env: &[EnvVar]) -> SecurityContext {
     let brings_certificates = env.iter().any(|variable| variable.name == "SSL_CERT_DIR");
     let context = match os {
-        // The API server refuses all other fields for Windows.
+        // The API server rejects the fields of `linux_context` other than this one in a Windows pod.
         Os::Windows => SecurityContext {
             run_as_non_root: Some(installation.security.run_as_non_root),
             ..SecurityContext::default()
@@ -173,7 +174,7 @@ fn security_context(options: &Options<'_>, installation: &Installation, os: Os, 
     if os == Os::Linux || !brings_certificates {
         return context;
     }
-    // Installing certificates on Windows requires an administrator.
+    // `SSL_CERT_DIR` is set and the pod may run on Windows, where only an administrator can install certificates.
     let administrator = WindowsSecurityContextOptions {
         run_as_user_name: Some("ContainerAdministrator".to_owned()),
         ..WindowsSecurityContextOptions::default()
@@ -216,7 +217,7 @@ fn http_get(path: &str) -> HTTPGetAction {
     HTTPGetAction { path: Some(path.to_owned()), port: IntOrString::Int(PUBLIC_PORT), ..HTTPGetAction::default() }
 }
 
-/// Omits zeros, so that Kubernetes applies its defaults.
+/// A probe with these timings and no handler yet. Zeros are omitted, so that Kubernetes applies its defaults.
 fn probe(times: ProbeTimes) -> Probe {
     let set = |value: i32| (value != 0).then_some(value);
     Probe {

@@ -1,7 +1,7 @@
 //! Limits the size of pods, of the containers that Components add to them, and of their patches.
 //!
-//! An item of a list can take a hundred times the memory of its text, and the API server validates a pod only after the
-//! injector has seen it. The limits are above every pod that a cluster can run.
+//! The limits protect the injector's memory: a parsed list item can take a hundred times the size of its text, and the
+//! API server validates a pod only after the injector has seen it. Every pod that a cluster can run stays below them.
 
 use rules::count_values;
 
@@ -10,22 +10,26 @@ use super::context::PodContext;
 use super::options::Options;
 use super::pod::Pod;
 
-/// Values in all lists and objects. A pod with 1,000 environment variables has about 7,000.
+/// Max number of JSON values in a pod. For comparison, a pod with 1,000 environment variables has about 7,000.
 const MAX_VALUES: usize = 100_000;
 const MAX_CONTAINERS: usize = 1_000;
-/// Bytes of all annotations. The same limit as in Kubernetes.
+/// Max total bytes of a pod's annotations, the same limit as in Kubernetes.
 const MAX_ANNOTATIONS: usize = 256 << 10;
-/// Bytes of all containers that the Components of a namespace declare. They are parsed for each pod that needs one.
+/// Max total bytes of the containers that the Components of a namespace declare. All of them are parsed for each pod
+/// that asks for pluggable components.
 const MAX_COMPONENTS: usize = 1 << 20;
-/// Values in these containers. One has about 50.
+/// Max number of JSON values in the containers that the Components of a namespace declare. A typical container has
+/// about 50.
 const MAX_COMPONENT_VALUES: usize = 20_000;
-/// Limit of [`check_patch`]. The API server stores no object of 3 MiB.
+/// Max size of a patch in bytes, as estimated by [`check_patch`]. The API server would not store an object of even 3
+/// MiB.
 pub const MAX_PATCH: usize = 4 << 20;
-/// Up to this result of [`check_patch`], each connection can have an answer in memory. It suffices for 50 containers.
+/// Max estimated size of an ordinary patch, in bytes. It is small enough that every connection can hold such an answer
+/// at once, and is enough for 50 containers. Larger patches are built one at a time.
 pub const ORDINARY_PATCH: usize = 32 << 10;
-/// Bytes that a patch needs for the variables and mounts of a container, besides the paths in them.
+/// Estimated bytes of a patch for the variables and mounts of one container, without the paths in them.
 const PER_CONTAINER: usize = 512;
-/// Bytes that a patch needs for one variable, mount or value, besides its text.
+/// Estimated bytes of JSON that a patch needs around the text of one variable, mount or value.
 const PER_ENTRY: usize = 64;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -46,7 +50,7 @@ pub enum TooLarge {
     Patch(usize),
 }
 
-/// Checks a valid JSON text before it is parsed.
+/// Checks the number of values in a pod's JSON text, before it is parsed. The text must be valid JSON.
 pub fn check_json(text: &str) -> Result<(), TooLarge> {
     let is_short = text.len() <= MAX_VALUES;
     if is_short || count_values(text) <= MAX_VALUES { Ok(()) } else { Err(TooLarge::Values) }
@@ -72,8 +76,11 @@ pub fn check_components(components: &[ComponentResource]) -> Result<(), TooLarge
     if count > MAX_COMPONENT_VALUES { Err(TooLarge::ComponentValues) } else { Ok(()) }
 }
 
-/// Returns by how many bytes at most the patch exceeds that of the smallest pod, without the cost of making it. A path is
-/// repeated in each container, and an entry of a list grows from three bytes to an object.
+/// Estimates the size of the pod's patch without building it, and fails if that exceeds [`MAX_PATCH`]. The result is an
+/// upper bound, in bytes, on what the patch needs beyond that of a minimal pod.
+///
+/// A patch can be far larger than the pod: a socket path is repeated in each container, and a list entry of three bytes
+/// in an annotation becomes a JSON object.
 pub fn check_patch(pod: &Pod, options: &Options<'_>, context: &PodContext<'_>) -> Result<usize, TooLarge> {
     // Some values are written twice, such as the names of variables.
     let annotations = 2 * pod.metadata.annotations.values().map(|value| escaped_len(value)).sum::<usize>();
@@ -82,7 +89,7 @@ pub fn check_patch(pod: &Pod, options: &Options<'_>, context: &PodContext<'_>) -
     let entries = entries.iter().map(|(list, mark)| list.matches(*mark).count()).sum::<usize>();
     let declared = context.components.iter().filter_map(|it| Some((&it.name, it.container.as_ref()?)));
     let declared = declared.map(|(name, json)| name.len() + 2 * json.len() + PER_ENTRY * count_values(json));
-    // The folder is in a mount and in two variables, also of the sidecar.
+    // Each container, including the sidecar, can get the sockets folder three times: in a mount and in two variables.
     let folder = options.components.sockets_folder.unwrap_or(&context.installation.sockets_folder);
     let paths = 3 * escaped_len(folder) + escaped_len(options.api.socket_path.unwrap_or_default());
     let containers = pod.all_containers().count() + context.components.len() + 1;
@@ -94,7 +101,7 @@ pub fn check_patch(pod: &Pod, options: &Options<'_>, context: &PodContext<'_>) -
     if bytes > MAX_PATCH { Err(TooLarge::Patch(bytes)) } else { Ok(bytes) }
 }
 
-/// Bytes of `text` in a JSON string, at most.
+/// An upper bound on the length of `text` in bytes when it is escaped as a JSON string.
 fn escaped_len(text: &str) -> usize {
     let escaped = |byte| match byte {
         b'"' | b'\\' | b'\n' => 2,

@@ -9,13 +9,13 @@ use super::env_list;
 use super::options::ContainerOptions;
 use super::pod::Pod;
 
-/// Volume with the sidecar's token for sentry.
+/// Name of the volume with the token by which the sidecar authenticates to sentry.
 pub const TOKEN_VOLUME: &str = "dapr-identity-token";
 
 const TOKEN_SECONDS: i64 = 7200;
 const TOKEN_MODE: i32 = 0o644;
 
-/// The projected token with sentry as its audience.
+/// A volume with a projected service account token whose audience is sentry's SPIFFE ID.
 pub fn token_volume(sentry_id: &str) -> Volume {
     let token = ServiceAccountTokenProjection {
         audience: Some(sentry_id.to_owned()),
@@ -34,7 +34,7 @@ pub fn token_mount() -> VolumeMount {
     VolumeMount { read_only: Some(true), ..mount(TOKEN_VOLUME, TOKEN_PATH) }
 }
 
-/// The volume with the sidecar's own Unix sockets is in memory.
+/// The volume for the sidecar's own Unix sockets, an `emptyDir` in memory.
 pub fn sockets_volume() -> Volume {
     let memory = EmptyDirVolumeSource { medium: Some("Memory".to_owned()), size_limit: None };
     Volume { empty_dir: Some(memory), ..empty_dir(SOCKETS_VOLUME) }

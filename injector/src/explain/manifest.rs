@@ -1,11 +1,12 @@
-//! Reads documents with several objects, patches workloads, and formats command lines.
+//! Helpers of `injector explain` for manifests: flattens lists of objects, applies a pod's patch to a workload, and
+//! formats the sidecar's command line.
 
 use serde_json::{Value, json};
 
 use crate::core::patch::Patch;
 use crate::core::workload::Workload;
 
-/// The objects of a document, which may be a list.
+/// The objects in a YAML document. Arrays and Kubernetes lists such as `kind: List` are flattened.
 pub fn objects(document: Value) -> Vec<Value> {
     match document {
         Value::Array(items) => items.into_iter().flat_map(objects).collect(),
@@ -36,7 +37,7 @@ pub fn patched(workload: &Workload<'_>, patch: &Patch) -> Value {
     }
 }
 
-/// The sidecar's command line, wherever it is in `value`.
+/// Searches a manifest for the container `daprd`, and returns its command and arguments, quoted for a shell.
 pub fn command_line(value: &Value) -> Option<String> {
     match value {
         Value::Object(fields) if fields.get("name").is_some_and(|name| name == "daprd") => {

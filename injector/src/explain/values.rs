@@ -1,5 +1,5 @@
-//! Converts Helm values into the injector's environment, like `charts/dapr/templates/injector/_env.tpl`. Only variables
-//! that affect sidecars are needed.
+//! Derives the injector's environment variables and flags from Helm values, so that `injector explain` needs no Helm.
+//! It mirrors `charts/dapr/templates/injector/_env.tpl`, but only for the settings that affect sidecars.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use crate::core::annotations::SECCOMP_PROFILE;
 
 const DEFAULTS: &str = include_str!("../../../charts/dapr/values.yaml");
 
-/// Environment variables that contain a single Helm value.
+/// Environment variables that are copied from one Helm value, each with the JSON pointer to that value.
 const VARIABLES: [(&str, &str); 16] = [
     ("DAPR_CONTROL_PLANE_TRUST_DOMAIN", "/global/mtls/controlPlaneTrustDomain"),
     ("KUBE_CLUSTER_DOMAIN", "/dapr_sidecar_injector/kubeClusterDomain"),
@@ -31,7 +31,7 @@ const VARIABLES: [(&str, &str); 16] = [
     ("REMINDERS_SERVICE_NAME", "/global/reminders/serviceName"),
 ];
 
-/// Environment variables with the name and the address of a service.
+/// Pairs of environment variables: one names a service, and the other gets that service's address from `SERVICES`.
 const ADDRESSES: [(&str, &str); 2] =
     [("ACTORS_SERVICE_NAME", "ACTORS_SERVICE_ADDRESS"), ("REMINDERS_SERVICE_NAME", "REMINDERS_SERVICE_ADDRESS")];
 const SERVICES: [(&str, &str); 2] =
@@ -54,12 +54,13 @@ pub struct ChartSettings {
 }
 
 impl ChartSettings {
-    /// `values`: later ones override earlier ones.
+    /// Merges `values` over the chart's defaults, with later ones overriding earlier ones. `namespace` is the control
+    /// plane's.
     pub fn of(values: Vec<Value>, namespace: &str) -> Self {
         let mut all: Value = serde_yaml::from_str(DEFAULTS).unwrap_or_default();
         for values in values {
             json_patch::merge(&mut all, &values);
-            // A chart that depends on this one has its values there.
+            // A parent chart that has this one as a dependency keeps its values under the key `dapr`.
             if let Some(below) = values.get("dapr").filter(|below| below.is_object()) {
                 json_patch::merge(&mut all, below);
             }
@@ -123,13 +124,13 @@ impl ChartSettings {
     }
 }
 
-/// The chart omits empty values, and users and groups that are 0.
+/// Whether the chart would set this variable. It omits empty values, and a user or group ID of 0.
 fn is_set(name: &str, value: &str) -> bool {
     let is_nobody = value == "0" && name.starts_with("SIDECAR_RUN_AS_");
     !value.is_empty() && !is_nobody
 }
 
-/// Strings without quotes, everything else as JSON.
+/// A Helm value as text: a string without quotes, null as empty text, and everything else as JSON.
 fn plain(value: &Value) -> String {
     match value {
         Value::Null => String::new(),
