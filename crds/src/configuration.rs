@@ -1,6 +1,7 @@
-//! Configuration: how sidecars of an app behave, and (named `daprsystem`) the control plane's mTLS.
+//! The Configuration resource: the settings of an app's sidecars. The one named `daprsystem` configures the control
+//! plane's mTLS.
 //!
-//! One file for the whole kind: nearly all of it is the list of settings.
+//! The kind is kept in one long file, because nearly all of it is the list of settings.
 
 use std::collections::BTreeMap;
 

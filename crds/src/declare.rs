@@ -1,16 +1,17 @@
 //! The macros that declare the types of resources.
 //!
-//! One declaration gives a Rust type, its schema in the definition, and its [`GoType`](crate::go::GoType):
+//! One declaration produces a Rust type, its schema in the CRD, and its [`GoType`](crate::go::GoType), which describes
+//! the JSON that sidecars expect:
 //!
 //! ```text
 //! /// Becomes the description.
 //! pub init_timeout: Option<String> = ("initTimeout", Zero),
 //! ```
 //!
-//! A field is required unless it is an `Option`. After `=` stand its key, and [what Go writes](crate::go::Unset) if it
-//! is unset. Fields are declared in the order of upstream's Go type, which is their order on the wire.
+//! A field is required unless it is an `Option`. After `=` come its JSON key and [what Go writes](crate::go::Unset) if
+//! it is unset. Fields must be declared in the order of upstream's Go type, because that is their order in the JSON.
 
-/// Gives each struct its derives and its Go type.
+/// Declares structs with the derives for serde and schemars, and with the description of their Go type.
 macro_rules! declare {
     ($($(#[$attribute:meta])* pub struct $name:ident { $($fields:tt)* })+) => {
         $($crate::declare::declare!(@struct $(#[$attribute])* $name {} $($fields)*);)+
@@ -39,7 +40,8 @@ macro_rules! declare {
 
 /// Declares the root type of a resource, and adds `apiVersion`, `kind` and `metadata` to it.
 ///
-/// kube's derive only supports `spec` and `status`. These resources have `scopes` and `auth` next to `spec`.
+/// kube's `CustomResource` derive is not used, because it supports only `spec` and `status`, while these resources have
+/// `scopes` and `auth` next to `spec`.
 macro_rules! resource {
     (
         kind = $kind:literal, version = $version:literal, plural = $plural:literal;
@@ -62,7 +64,7 @@ macro_rules! resource {
         }
 
         impl $name {
-            /// Names and fields of the resource.
+            /// The resource's kind, version, plural and fields, for the encoder of Go's JSON.
             pub const ROOT: $crate::go::Root = $crate::go::Root {
                 kind: $kind,
                 version: $version,
@@ -98,8 +100,8 @@ macro_rules! resource {
     };
 }
 
-/// Declares an enum of fixed texts with a plain `enum` schema, as upstream's. The derive would create a `oneOf` for
-/// documented variants.
+/// Declares an enum of string constants whose schema is a plain `enum`, as in upstream's CRDs. The `JsonSchema` derive
+/// would generate a `oneOf` for documented variants.
 macro_rules! texts {
     ($(#[$doc:meta])* $name:ident { $($(#[$variant_doc:meta])* $variant:ident = $text:literal),+ $(,)? }) => {
         $(#[$doc])*
@@ -109,7 +111,7 @@ macro_rules! texts {
         }
 
         impl $name {
-            /// All allowed texts.
+            /// The serialized form of every variant.
             pub const TEXTS: &[&str] = &[$($text),+];
         }
 

@@ -1,7 +1,7 @@
-//! Builds the CustomResourceDefinitions as files of the chart.
+//! Builds the CustomResourceDefinitions that the chart installs, from the Rust types of the resources.
 //!
-//! Names of definitions and files are upstream's (docs/compatibility/crds.md#file-names). The operator writes
-//! namespace and CA bundle of the conversion webhook.
+//! The CRDs and their files have the same names as upstream's (docs/compatibility/crds.md#file-names). The namespace
+//! and the CA bundle of the conversion webhook are set at run time by the operator.
 
 use kube::Resource;
 use schemars::JsonSchema;
@@ -16,10 +16,11 @@ use crate::subscription::{v1alpha1, v2alpha1};
 use crate::workflow_access_policy::WorkflowAccessPolicy;
 use crate::{schema, status};
 
-/// The first lines of every file. `helm show crds` prints the files one after the other and adds no separator.
+/// The first lines of every file. They include `---`, because `helm show crds` concatenates the files without a
+/// separator.
 const HEADER: &str = "---\n# Generated from the types in crds/src by `cargo run -p crds --bin crdgen`; do not edit.\n";
 
-/// A definition and its file.
+/// A CustomResourceDefinition, and the name of its file in the chart.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Definition {
     /// File name in the chart's `crds/`.
@@ -48,7 +49,7 @@ pub fn definitions() -> Vec<Definition> {
     ]
 }
 
-/// A definition with one version.
+/// The CRD of a kind that has only one version.
 fn definition<T>() -> Value
 where
     T: Resource<DynamicType = ()> + JsonSchema,
@@ -56,14 +57,14 @@ where
     object::<T>(&[version::<T>(Storage::Stored)], None)
 }
 
-/// Two versions; v1alpha1 is converted.
+/// The CRD of Subscriptions. It stores v2alpha1, and serves v1alpha1 through the operator's conversion webhook.
 fn subscription() -> Value {
     let versions =
         [version::<v1alpha1::Subscription>(Storage::Converted), version::<v2alpha1::Subscription>(Storage::Stored)];
     object::<v2alpha1::Subscription>(&versions, Some(conversion()))
 }
 
-/// Whether objects are stored in a version.
+/// Whether a version is the CRD's storage version, or is converted from it.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Storage {
     Stored,

@@ -1,7 +1,8 @@
-//! The resources as upstream's Go types have them: which fields exist, their order, and what Go writes for an unset
-//! one. Sidecars must get exactly this JSON (docs/compatibility/operator.md#byte-for-byte).
+//! Describes how upstream's Go types serialize each resource: which fields exist, their order, and what Go writes for
+//! an unset one. The operator encodes resources from this, because sidecars must get exactly that JSON
+//! (docs/compatibility/operator.md#byte-for-byte).
 //!
-//! All of it is constant, so a program that reads it needs neither schemas nor memory.
+//! The descriptions are constants, so using them needs neither the schemas nor heap memory.
 
 use std::collections::BTreeMap;
 
@@ -18,26 +19,26 @@ pub enum GoType {
     Int,
     /// Any JSON, unchanged.
     Raw,
-    /// Like `Raw`, unless the field `secretKeyRef` beside it names a Secret with the value.
+    /// Like `Raw`, but if the sibling field `secretKeyRef` names a Secret, the value comes from there.
     Secret,
-    /// Printed in Go's canonical form, as in `1h0m0s`.
+    /// A duration, which is written in Go's canonical form, such as `1h0m0s`.
     Duration,
-    /// A list of this type.
+    /// A list whose items have this type.
     List(&'static GoType),
-    /// Keys are strings and get sorted.
+    /// A map from strings to this type. It is written with sorted keys.
     Map(&'static GoType),
-    /// Fields in this order.
+    /// A struct, whose fields are written in this order.
     Struct(&'static [Field]),
 }
 
 /// A field of a struct.
 #[derive(Debug)]
 pub struct Field {
-    /// Its name in JSON.
+    /// The field's name in JSON.
     pub key: &'static str,
-    /// Its type.
+    /// The field's type in Go.
     pub go_type: GoType,
-    /// What is written if it is absent or `null`.
+    /// What Go writes if the field is absent or `null` in the resource.
     pub unset: Unset,
 }
 
@@ -51,34 +52,34 @@ impl Field {
 /// What Go writes for a field that is absent or `null`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Unset {
-    /// The zero value of its type.
+    /// Go writes the zero value of the field's type, such as `""` or `false`.
     Zero,
-    /// `null`: a pointer, slice or map without `omitempty`.
+    /// Go writes `null`. The field is a pointer, slice or map without `omitempty`.
     Null,
-    /// Nothing: a pointer with `omitempty`. An explicit zero value is kept.
+    /// Go omits the field, but keeps an explicit zero value. The field is a pointer with `omitempty`.
     Omit,
-    /// Nothing, also for an explicit zero value: a value, slice or map with `omitempty`.
+    /// Go omits the field, even if it has an explicit zero value. The field is a value, slice or map with `omitempty`.
     OmitZero,
 }
 
-/// One version of a resource.
+/// The top-level Go type of one version of a resource.
 #[derive(Debug)]
 pub struct Root {
-    /// As in `Component`.
+    /// The kind, such as `Component`.
     pub kind: &'static str,
-    /// As in `v1alpha1`.
+    /// The version without the group, such as `v1alpha1`.
     pub version: &'static str,
-    /// Group and version.
+    /// The group and version, such as `dapr.io/v1alpha1`.
     pub api_version: &'static str,
-    /// As in API paths.
+    /// The resource name in the API server's URLs, such as `components`.
     pub plural: &'static str,
     /// The fields after `kind`, `apiVersion` and [`METADATA`].
     pub fields: &'static [Field],
 }
 
-/// A Rust type that stands for a Go type.
+/// A Rust type that corresponds to a Go type.
 pub trait GoValue {
-    /// That type.
+    /// The corresponding Go type.
     const GO_TYPE: GoType;
 }
 

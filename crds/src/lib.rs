@@ -1,8 +1,8 @@
 //! The seven custom resources of the API group `dapr.io`.
 //!
-//! The chart's definitions are generated from these types: `definition` builds them and the binary `crdgen` writes
-//! the files. A test of the chart lists all differences from upstream's definitions
-//! (docs/compatibility/crds.md). The same declarations tell the operator which JSON sidecars expect: see [`go`].
+//! The chart's CRDs are generated from these types: `definition` builds them, and the binary `crdgen` writes the files.
+//! A test of the chart lists all differences from upstream's CRDs (docs/compatibility/crds.md). The same declarations
+//! tell the operator which JSON sidecars expect: see [`go`].
 
 pub mod component;
 pub mod configuration;

@@ -1,13 +1,13 @@
-//! Converts schemas of schemars into those of a CustomResourceDefinition.
+//! Converts the JSON schemas that schemars generates into the form that a CustomResourceDefinition needs.
 //!
-//! The result is structural and sorted. Like upstream's schemas it has no `nullable`, no number format but `int32`,
-//! and a default only where a type sets `x-crdgen-default`.
+//! The result is a structural schema with sorted keys. Like upstream's schemas, it has no `nullable` and no number
+//! format except `int32`. It has a `default` only where a field sets the extension `x-crdgen-default`.
 
 use schemars::JsonSchema;
 use schemars::generate::SchemaSettings;
 use serde_json::{Map, Value, json};
 
-/// Schema of a root type with `apiVersion`, `kind`, `metadata` and `status`.
+/// The CRD schema of the resource type `T`, including `apiVersion`, `kind`, `metadata` and `status`.
 pub(crate) fn root<T: JsonSchema>() -> Value {
     let settings = SchemaSettings::openapi3().with(|settings| {
         settings.inline_subschemas = true;
@@ -21,12 +21,12 @@ pub(crate) fn root<T: JsonSchema>() -> Value {
     sorted(schema)
 }
 
-/// Keywords that a definition must not have or does not need.
+/// Schema keywords that are removed, because a CRD must not have them or does not need them.
 const DROPPED: [&str; 5] = ["title", "nullable", "default", "components", "definitions"];
 
 fn structural(schema: Value) -> Value {
     let Value::Object(object) = unwrap_option(schema) else {
-        // `true`: any value.
+        // The schema `true` allows any value.
         return json!({ "x-kubernetes-preserve-unknown-fields": true });
     };
     let mut result = Map::new();
@@ -53,8 +53,8 @@ fn structural_properties(properties: Value) -> Value {
     }
 }
 
-/// schemars describes an `Option` of an object as `anyOf` of the object and null. Only the object stays; keywords
-/// next to `anyOf` override its own.
+/// Replaces the schema of an `Option` with that of its content. schemars describes an optional object as `anyOf` the
+/// object and null. Keywords next to `anyOf` override those of the object.
 fn unwrap_option(schema: Value) -> Value {
     let Value::Object(mut object) = schema else { return schema };
     let Some(Value::Array(choices)) = object.remove("anyOf") else { return Value::Object(object) };
@@ -85,7 +85,7 @@ fn without_null_value(values: Value) -> Value {
     Value::Array(values.into_iter().filter(|value| !value.is_null()).collect())
 }
 
-/// Removes line breaks of the source code.
+/// Joins the lines of a description, whose line breaks come from the wrapping of doc comments.
 fn one_line(description: Value) -> Value {
     match description {
         Value::String(text) => Value::String(text.split_whitespace().collect::<Vec<_>>().join(" ")),
@@ -93,7 +93,7 @@ fn one_line(description: Value) -> Value {
     }
 }
 
-/// Sorts keys and `required`, so that generated files compare well.
+/// Sorts all keys and `required` lists, so that the generated files give small, stable diffs.
 fn sorted(value: Value) -> Value {
     match value {
         Value::Object(map) => {

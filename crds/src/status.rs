@@ -1,8 +1,9 @@
-//! The status that the operator writes, and the columns of `kubectl get`. Upstream's definitions have neither.
+//! The schema of the `status` that the operator writes into resources, and the columns that `kubectl get` shows.
+//! Upstream's CRDs have neither.
 
 use serde_json::{Value, json};
 
-/// The same for all kinds.
+/// The schema of `status`, which is the same for all kinds.
 pub(crate) fn schema() -> Value {
     let field = |kind: &str, description: &str| json!({ "type": kind, "description": description });
     let condition = json!({
@@ -26,7 +27,7 @@ pub(crate) fn schema() -> Value {
     })
 }
 
-/// `kind`: as in `Component`.
+/// The `additionalPrinterColumns` for a kind such as `Component`.
 pub(crate) fn columns(kind: &str) -> Vec<Value> {
     let column = |name: &str, kind: &str, path: &str| json!({ "jsonPath": path, "name": name, "type": kind });
     let of_valid = |name, field: &str| column(name, "string", &format!(".status.conditions[0].{field}"));
@@ -38,7 +39,7 @@ pub(crate) fn columns(kind: &str) -> Vec<Value> {
         _ => Vec::new(),
     };
     let mut message = of_valid("Message", "message");
-    // Only with `--output wide`.
+    // With priority 1, kubectl shows the column only with `--output wide`.
     message["priority"] = 1.into();
     columns.extend([
         of_valid("Valid", "status"),

@@ -1,4 +1,5 @@
-//! Values that sidecars get in another way than plain JSON (docs/compatibility/crds.md#values).
+//! Types of field values that need special handling when a resource is encoded for sidecars: durations, values that may
+//! come from a Secret, and arbitrary JSON (docs/compatibility/crds.md#values).
 
 use std::borrow::Cow;
 

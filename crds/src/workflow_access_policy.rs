@@ -1,12 +1,12 @@
-//! WorkflowAccessPolicy: which apps may do what with the workflows and activities of others.
+//! WorkflowAccessPolicy: which operations an app may perform on the workflows and activities of other apps.
 
 use crate::declare::{declare, resource, texts};
 
-/// Most entries of `rules`, `callers`, `workflows` and `activities`.
+/// Max number of entries in each of the lists `rules`, `callers`, `workflows` and `activities`.
 pub const MAX_ENTRIES: usize = 100;
-/// Most entries of `requires`.
+/// Max number of entries in a list `requires`.
 pub const MAX_REQUIRED_EVENTS: usize = 20;
-/// Most characters of a name or an app ID.
+/// Max number of characters in a name or an app ID.
 pub const MAX_NAME: usize = 256;
 
 resource! {

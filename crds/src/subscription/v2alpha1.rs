@@ -1,8 +1,8 @@
-//! Subscription v2alpha1: paths chosen by rules.
+//! Subscription v2alpha1, in which routing rules choose the app's path for each event.
 //!
-//! Two short forms are taken beside upstream's: `spec.route` for `spec.routes.default`, and
-//! `spec.scopes` for `scopes`. The operator serves the long forms only. Both forms with different
-//! values are refused by the definition, as is a Subscription with neither route form.
+//! In addition to upstream's fields, it accepts two short forms: `spec.route` for `spec.routes.default`, and
+//! `spec.scopes` for the top-level `scopes`. The operator sends only the long forms to sidecars. The CRD rejects a
+//! Subscription whose short and long forms differ, and one that has neither `route` nor `routes`.
 
 use std::collections::BTreeMap;
 

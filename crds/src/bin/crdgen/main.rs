@@ -1,4 +1,5 @@
-//! Writes the generated files of the chart: the CustomResourceDefinitions, and the tables of values in two pages.
+//! Writes the chart's generated files: the CustomResourceDefinitions, and the tables of Helm values in the chart's
+//! README and in docs/values.md.
 
 mod values;
 
@@ -35,7 +36,7 @@ fn files() -> Result<Vec<File>, Box<dyn Error>> {
     Ok(files)
 }
 
-/// Returns the number of files.
+/// Writes all generated files, and returns how many there are.
 fn write_all() -> Result<usize, Box<dyn Error>> {
     let files = files()?;
     for (path, content) in &files {

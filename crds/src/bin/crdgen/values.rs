@@ -1,4 +1,5 @@
-//! Tables of the chart's values. Keys and descriptions come from `values.schema.json`, defaults from `values.yaml`.
+//! Generates the Markdown tables that document the chart's Helm values, one for each top-level key such as `global`.
+//! Keys and descriptions come from `values.schema.json`, and defaults from `values.yaml`.
 
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -7,25 +8,26 @@ use std::path::{Path, PathBuf};
 
 use serde_json::Value;
 
-/// The pages with tables. Each has all tables.
+/// The Markdown files that contain the tables. Each of them must have all tables.
 const PAGES: [&str; 2] = ["charts/dapr/README.md", "docs/values.md"];
-/// A table stands between two marks. The name of the table follows the first.
+/// Start of the marker before a generated table. The table's name and ` -->` complete the marker, and `END` follows the
+/// table.
 const BEGIN: &str = "<!-- Generated from charts/dapr/values.schema.json and values.yaml by `make fix`: ";
 const END: &str = "<!-- End of what is generated. -->";
 const HEAD: &str = "| Key | Default | Meaning |\n|---|---|---|\n";
 
-/// Name of the table with the rows that several parts of the values have.
+/// Name of the extra table for rows that are identical under several top-level keys.
 const COMMON: &str = "common";
-/// A row is common if at least this number of parts has it.
+/// A row moves to the `COMMON` table if at least this many top-level keys have it.
 const MIN_PARTS: usize = 3;
 
-/// Longer defaults are left out.
+/// Max length of a default in a table. A longer one is replaced by a reference to `values.yaml`.
 const MAX_DEFAULT: usize = 80;
 
-/// Rows of the tables by part of the values.
+/// The Markdown rows of each table, by the table's name: a top-level key of the values, or `COMMON`.
 type Tables = BTreeMap<String, Vec<String>>;
 
-/// The pages with current tables.
+/// The path and the new content of each page, with its tables regenerated.
 pub fn pages(repository: &Path) -> Result<Vec<(PathBuf, String)>, Box<dyn Error>> {
     let chart = repository.join("charts/dapr");
     let schema: Value = serde_json::from_str(&fs::read_to_string(chart.join("values.schema.json"))?)?;
@@ -42,7 +44,7 @@ pub fn pages(repository: &Path) -> Result<Vec<(PathBuf, String)>, Box<dyn Error>
 fn tables(schema: &Value, defaults: &Value) -> Result<Tables, String> {
     let mut tables = Tables::new();
     for (part, schema) in schema["properties"].as_object().into_iter().flatten() {
-        // `dapr` repeats all parts, for charts that depend on this one.
+        // The key `dapr` only repeats all other keys, for parent charts that depend on this one.
         if part != "dapr" && schema["properties"].is_object() {
             let rows = tables.entry(part.clone()).or_default();
             add_rows(schema, &defaults[part], "", rows)
@@ -63,7 +65,8 @@ fn tables(schema: &Value, defaults: &Value) -> Result<Tables, String> {
     Ok(tables)
 }
 
-/// Adds a row for each key with a description, which also covers the keys below it. Fails with a key that has none.
+/// Adds a row for `key` if the schema describes it, and otherwise for the keys below it, recursively. The error is the
+/// path of a leaf that no description covers.
 fn add_rows(schema: &Value, default: &Value, key: &str, rows: &mut Vec<String>) -> Result<(), String> {
     if let Some(description) = schema["description"].as_str() {
         rows.push(format!("| `{key}` | {} | {description} |\n", shown(default)));
@@ -89,7 +92,7 @@ fn shown(default: &Value) -> String {
     }
 }
 
-/// Replaces the tables in a page. Fails with what is wrong with the page.
+/// Returns the page with its generated tables replaced. The error says which marker is missing or wrong.
 fn renew(page: &str, tables: &Tables) -> Result<String, String> {
     if let Some(missing) = tables.keys().find(|part| !page.contains(&format!("{BEGIN}{part} -->"))) {
         return Err(format!("has no table for {missing}"));
