@@ -1,4 +1,4 @@
-//! Go's text format of durations, as in flags, annotations and resources.
+//! Parses and formats durations in Go's syntax, such as `1m30s`, which Dapr uses in flags, annotations and resources.
 
 use std::fmt;
 use std::str::FromStr;
@@ -17,6 +17,7 @@ pub struct ParseDurationError {
     text: String,
 }
 
+/// Each unit with its length in nanoseconds. Go accepts both the micro sign and the Greek letter mu for microseconds.
 const UNITS: [(&str, i128); 8] = [
     ("ns", 1),
     ("us", 1_000),
@@ -32,22 +33,22 @@ impl GoDuration {
     /// The duration `0s`, which is also the default.
     pub const ZERO: Self = Self { nanos: 0 };
 
-    /// Whole seconds. Go's limit of about 292 years applies.
+    /// A duration of `secs` seconds. It saturates at Go's limit of about 292 years.
     pub const fn from_secs(secs: i64) -> Self {
         Self { nanos: secs.saturating_mul(1_000_000_000) }
     }
 
-    /// Whole milliseconds. Go's limit of about 292 years applies.
+    /// A duration of `millis` milliseconds. It saturates at Go's limit of about 292 years.
     pub const fn from_millis(millis: i64) -> Self {
         Self { nanos: millis.saturating_mul(1_000_000) }
     }
 
-    /// May be negative.
+    /// The duration in nanoseconds, which may be negative.
     pub const fn as_nanos(self) -> i64 {
         self.nanos
     }
 
-    /// `None` if negative.
+    /// Converts to a standard `Duration`. `None` if the duration is negative.
     pub fn to_std(self) -> Option<Duration> {
         u64::try_from(self.nanos).ok().map(Duration::from_nanos)
     }
@@ -92,6 +93,7 @@ fn parse(text: &str) -> Option<i64> {
     i64::try_from(if negative { -total } else { total }).ok()
 }
 
+/// Converts a decimal number such as `1.5` to nanoseconds, given a unit of `scale` nanoseconds.
 fn scaled(number: &str, scale: i128) -> Option<i128> {
     let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
     if (whole.is_empty() && fraction.is_empty()) || fraction.contains('.') {
@@ -132,7 +134,7 @@ impl fmt::Display for GoDuration {
     }
 }
 
-/// `nanos` in units of `scale`, without trailing zeros.
+/// Formats `nanos / scale` as a decimal number without trailing zeros. `scale` must be a power of ten.
 fn decimal(nanos: u64, scale: u64) -> String {
     let fraction = nanos % scale;
     if fraction == 0 {

@@ -1,4 +1,5 @@
-//! Values as Go, Kubernetes and Dapr write them in flags, annotations, resources and metrics.
+//! Parsers for the text formats that Go, Kubernetes, Dapr and Prometheus use in flags, annotations, resources and
+//! metrics: durations, quantities, names, booleans and samples.
 //!
 //! ```
 //! use literals::duration::GoDuration;
@@ -13,7 +14,8 @@ pub mod names;
 pub mod prometheus;
 pub mod quantity;
 
-/// How Dapr reads a boolean in an annotation or environment variable: every other text is false.
+/// Reads a boolean as Dapr does in annotations and environment variables. `y`, `yes`, `true`, `t`, `on` and `1` are
+/// true, ignoring case and surrounding whitespace. Everything else is false.
 pub fn is_truthy(text: &str) -> bool {
     matches!(text.trim().to_ascii_lowercase().as_str(), "y" | "yes" | "true" | "t" | "on" | "1")
 }

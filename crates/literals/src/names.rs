@@ -1,12 +1,12 @@
-//! Names that the API server accepts.
+//! Checks whether a string is a valid name for a Kubernetes object.
 
-/// Whether `name` is an RFC 1123 subdomain, as names of most objects are. Such a name is safe in a path of the API
-/// server.
+/// Whether `name` is an RFC 1123 subdomain, which Kubernetes requires for the names of most objects. Such a name can be
+/// put into a URL path of the API server without escaping.
 pub fn is_subdomain(name: &str) -> bool {
     name.len() <= 253 && name.split('.').all(is_part)
 }
 
-/// Whether `name` is an RFC 1123 label, as names of Services are.
+/// Whether `name` is an RFC 1123 label, which the name of a Service must be.
 pub fn is_label(name: &str) -> bool {
     name.len() <= 63 && is_part(name)
 }

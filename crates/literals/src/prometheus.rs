@@ -1,20 +1,20 @@
-//! The lines of a page of metrics, in the text format of Prometheus.
+//! A minimal parser for the lines of a `/metrics` page in the Prometheus text format.
 
-/// A line such as `name{label="a b"} 3 1700000000`.
+/// One sample, parsed from a line such as `name{label="a b"} 3 1700000000`. The timestamp is ignored.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Sample<'a> {
-    /// The name with its labels, as it is written.
+    /// The metric's name together with its labels, exactly as written in the line.
     pub series: &'a str,
     /// The name of the metric.
     pub name: &'a str,
-    /// The text between the braces; see [`label`].
+    /// The unparsed text between the braces. [`label`] reads one label from it.
     pub labels: &'a str,
-    /// The number after the series.
+    /// The value of the sample.
     pub value: f64,
 }
 
 impl<'a> Sample<'a> {
-    /// `None` for a comment, and for a line that is no sample.
+    /// Parses one line. Returns `None` for a comment, and for any other line that is not a sample.
     pub fn parse(line: &'a str) -> Option<Self> {
         let (name, rest) = line.split_at(line.find(['{', ' ']).filter(|_| !line.starts_with('#'))?);
         let (labels, rest) = match rest.strip_prefix('{') {
@@ -26,7 +26,8 @@ impl<'a> Sample<'a> {
     }
 }
 
-/// The value of a label, in the text between the braces. Escapes stay as they are.
+/// Finds the value of the label `name` in `labels`, the text between a sample's braces. Escape sequences are not
+/// decoded.
 pub fn label<'a>(labels: &'a str, name: &str) -> Option<&'a str> {
     let mut rest = labels;
     loop {

@@ -1,6 +1,6 @@
-//! Quantities of Kubernetes, such as `100m`, `0.5` or `64Mi`.
+//! Parses Kubernetes resource quantities, such as `100m`, `0.5` or `64Mi`.
 
-/// The text is no quantity.
+/// The text is not a valid quantity. The message describes the expected format, to follow the words "is not".
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("a number with an optional suffix (n, u, m, k, M, G, T, P, E, Ki, Mi, Gi, Ti, Pi, Ei)")]
 pub struct NotAQuantity;
@@ -24,7 +24,8 @@ const SUFFIXES: [(&str, f64); 16] = [
     ("Ei", 1_152_921_504_606_846_976.0),
 ];
 
-/// Returns the approximate value. As in Kubernetes, a sign or suffix without a number is 0.
+/// Parses a quantity into a floating-point number, which may be inexact. As in Kubernetes, a sign or a suffix without a
+/// number means 0.
 pub fn parse(text: &str) -> Result<f64, NotAQuantity> {
     let unsigned = text.strip_prefix(['-', '+']).unwrap_or(text);
     let end = unsigned.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(unsigned.len());

@@ -1,11 +1,14 @@
-//! Takes the place of `base2histogram`, with which `raft-log` measures its writes. That crate fills 26 MiB with tables
-//! at its first use, twice the memory of an idle scheduler, and nothing here reads the measurements.
+//! A no-op replacement for the crate `base2histogram`, with which `raft-log` measures its writes.
+//!
+//! The real crate allocates 26 MiB of tables at its first use, which is twice the memory of an idle scheduler, and
+//! nothing in this project reads the measurements.
 
-/// Records nothing.
+/// A histogram that discards all values.
 #[derive(Debug, Default)]
 pub struct Histogram;
 
-/// All are zero. openraft names each field.
+/// The percentiles of a histogram, which are always zero here. The fields must exist because openraft refers to each by
+/// name.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[allow(missing_docs, reason = "they are named after their percentiles")]
 pub struct PercentileStats {
@@ -24,7 +27,7 @@ impl Histogram {
     /// Ignores the value.
     pub fn record(&mut self, _value: u64) {}
 
-    /// The percentiles of no values.
+    /// Returns all zeros.
     pub fn percentile_stats(&self) -> PercentileStats {
         PercentileStats::default()
     }

@@ -1,4 +1,4 @@
-//! Encodes and decodes the messages of all services.
+//! The protobuf codec of all gRPC services. It differs from tonic's default only in its smaller buffers.
 
 use std::marker::PhantomData;
 
@@ -6,10 +6,10 @@ use prost::Message;
 use tonic::codec::BufferSettings;
 use tonic_prost::{ProstDecoder, ProstEncoder};
 
-/// First size of a buffer, which grows with its messages. tonic's 8 KiB for each direction of each stream would stay
-/// allocated while a sidecar is idle.
+/// Initial size of a buffer in bytes; it grows as messages need. tonic's default of 8 KiB for each direction of each
+/// stream would stay allocated while a sidecar is idle.
 const BUFFER: usize = 256;
-/// Messages that are ready are sent together up to this size. This is tonic's default.
+/// Messages that are ready at the same time are batched until they reach this many bytes. This is tonic's default.
 const YIELD_THRESHOLD: usize = 32 << 10;
 
 /// prost's codec with small buffers.

@@ -26,7 +26,8 @@ pub mod placement {
         tonic::include_proto!("dapr.proto.placement.v1");
     }
 
-    /// What the operator asks placement: `daprcp.placement.v1`.
+    /// The service by which the operator asks placement which sidecars have disconnected and not returned:
+    /// `daprcp.placement.v1`.
     pub mod absences {
         tonic::include_proto!("daprcp.placement.v1");
     }
@@ -44,7 +45,7 @@ pub mod scheduler {
     }
 }
 
-/// Log and messages of the scheduler's replicas: `daprcp.jobs.v1`.
+/// The records in the scheduler's Raft log, and the messages between its replicas: `daprcp.jobs.v1`.
 pub mod jobs {
     pub mod v1 {
         tonic::include_proto!("daprcp.jobs.v1");
@@ -58,7 +59,8 @@ pub mod raft {
     }
 }
 
-/// The API of etcd that the `dapr` CLI calls, and the log that upstream's scheduler wrote: `etcdserverpb`.
+/// The part of etcd's API that the `dapr` CLI calls, and the entries of the etcd log that upstream's scheduler wrote:
+/// `etcdserverpb`.
 pub mod etcd {
     tonic::include_proto!("etcdserverpb");
 }

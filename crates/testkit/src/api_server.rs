@@ -1,8 +1,8 @@
 //! An in-memory Kubernetes API server behind a [`kube::Client`]. It uses no sockets and therefore works with paused
 //! time.
 //!
-//! Supports discovery, paged lists, GET, watches with bookmarks, and writes with preconditions. Tests can stop it,
-//! make it forget old versions, and inject faults.
+//! It supports discovery, paged lists, GET, watches with bookmarks, and writes with preconditions. Tests can freeze it,
+//! compact its history of resource versions, and inject faults.
 
 mod request;
 mod response;
@@ -31,7 +31,7 @@ use watch_stream::{BOOKMARK_EVERY, WatchStream};
 pub use world::Key;
 use world::{Form, World, key};
 
-/// The server. Clones are the same server.
+/// A handle to the fake API server. Clones share the same state.
 #[derive(Clone)]
 pub struct ApiServer {
     world: Arc<Mutex<World>>,
@@ -50,12 +50,13 @@ impl ApiServer {
         Self { world: Arc::default(), changed: watch::Sender::new(()) }
     }
 
-    /// Adds a resource. `root` is `/api/v1` or `/apis/<group>/<version>`.
+    /// Starts to serve a resource type, such as `pods`. `root` is its URL prefix: `/api/v1` or
+    /// `/apis/<group>/<version>`.
     pub fn serve(&self, root: &str, plural: &str) {
         self.change(|world| world.resources.insert(plural.to_owned(), root.to_owned()));
     }
 
-    /// Removes a resource with all its objects, as deleting a CRD does.
+    /// Removes a resource type with all its objects, as deleting a CRD does. This also ends all open watches.
     pub fn remove(&self, plural: &str) {
         for (_, namespace, name) in self.keys(plural) {
             self.delete(plural, &namespace, &name);
@@ -71,13 +72,14 @@ impl ApiServer {
         self.faulty_client(|_| None)
     }
 
-    /// A client whose requests have further faults, which other clients do not see.
+    /// A client with faults of its own, which other clients do not see. `faults` is called for each request, and takes
+    /// precedence over [`ApiServer::fail`].
     pub fn faulty_client(&self, faults: impl Fn(&Asked) -> Option<Fault> + Send + Sync + 'static) -> Client {
         let (server, faults): (_, Faults) = (self.clone(), Arc::new(faults));
         Client::new(tower::service_fn(move |request| server.clone().answer(request, Arc::clone(&faults))), "default")
     }
 
-    /// Creates or updates an object. `body`: everything but the name and namespace.
+    /// Creates or replaces an object. `body` is the object; its name and namespace are filled in from the arguments.
     pub fn put(&self, plural: &str, namespace: &str, name: &str, body: &Value) {
         self.change(|world| world.put(key(plural, namespace, name), body.clone()));
     }
@@ -94,7 +96,7 @@ impl ApiServer {
         self.change(|world| world.delete(&key(plural, namespace, name)));
     }
 
-    /// An object as clients get it.
+    /// The stored object, with its UID and resource version, or `None` if it does not exist.
     pub fn get(&self, plural: &str, namespace: &str, name: &str) -> Option<Value> {
         self.world.lock().objects.get(&key(plural, namespace, name)).cloned()
     }
@@ -104,22 +106,23 @@ impl ApiServer {
         self.world.lock().objects.keys().filter(|key| key.0 == plural).cloned().collect()
     }
 
-    /// Injects faults: called for each request.
+    /// Injects faults for all clients. `faults` is called for each request, and returns `None` to serve it normally.
     pub fn fail(&self, faults: impl Fn(&Asked) -> Option<Fault> + Send + Sync + 'static) {
         self.change(|world| world.faults = Some(Arc::new(faults)));
     }
 
-    /// Ends all faults and [`ApiServer::stop`].
+    /// Removes the faults of [`ApiServer::fail`], and resumes the server after [`ApiServer::stop`].
     pub fn heal(&self) {
         self.change(|world| (world.faults, world.is_stopped) = (None, false));
     }
 
-    /// Leaves requests unanswered until [`ApiServer::heal`].
+    /// Freezes the server: requests and watches hang until [`ApiServer::heal`] is called.
     pub fn stop(&self) {
         self.change(|world| world.is_stopped = true);
     }
 
-    /// Forgets old versions. Watches and paged lists that need them get 410.
+    /// Compacts the history up to the current resource version. Watches and paged lists that need an older one get 410
+    /// Gone.
     pub fn compact(&self) {
         self.change(|world| world.oldest = world.revision);
     }
@@ -139,7 +142,7 @@ impl ApiServer {
         self.world.lock().asked.clone()
     }
 
-    /// The writes so far that were not refused.
+    /// All write requests that have succeeded so far.
     pub fn accepted(&self) -> Vec<Asked> {
         self.world.lock().accepted.clone()
     }

@@ -5,7 +5,7 @@ use rcgen::{
     KeyPair, KeyUsagePurpose, PKCS_ED25519, SanType,
 };
 
-/// A root and the issuer that it signed.
+/// A self-signed root certificate, and an issuer certificate that the root has signed.
 pub struct TestCa {
     root: CertifiedIssuer<'static, KeyPair>,
     issuer: CertifiedIssuer<'static, KeyPair>,
@@ -14,9 +14,9 @@ pub struct TestCa {
 /// A leaf certificate with its chain and key, in PEM.
 #[derive(Clone, Debug)]
 pub struct Leaf {
-    /// The leaf, then the issuer.
+    /// The leaf certificate, followed by the issuer's.
     pub chain_pem: String,
-    /// PKCS#8.
+    /// The leaf's private key, in PKCS#8.
     pub key_pem: String,
 }
 
@@ -58,7 +58,8 @@ impl TestCa {
         self.issuer.key().serialize_pem()
     }
 
-    /// A workload certificate, valid for 24 hours unless `adjust` changes that.
+    /// Issues a workload certificate for `spiffe_id` with a new key. It has rcgen's default validity, which in practice
+    /// never ends. `adjust` can change that and any other parameter before it is signed.
     pub fn leaf(&self, spiffe_id: &str, adjust: impl FnOnce(&mut CertificateParams)) -> Leaf {
         let mut params = CertificateParams::default();
         params.distinguished_name = DistinguishedName::new();

@@ -1,18 +1,18 @@
-//! Clocks that slow down with the machine, for tests that cannot simply pause tokio's.
+//! Clocks that slow down when the machine is busy, for tests that cannot simply pause tokio's clock.
 //!
-//! A paused clock stands still while a blocking task runs, and leaps while a socket is quiet. The real one lets timeouts
-//! expire on a busy machine, although the tested code has not had its turn.
+//! A paused clock stands still while a blocking task runs, and jumps ahead while the test waits for a real socket. The
+//! real clock lets timeouts expire on a busy machine before the tested code has been scheduled.
 
 use std::time::Duration;
 
-/// Measures the CPU time of this thread, to which other processes add nothing.
+/// Measures the CPU time of the current thread, which the load of other processes does not inflate.
 pub use cpu_time::ThreadTime;
 use tokio::task::JoinSet;
 
 const STEP: Duration = Duration::from_millis(1);
 
-/// Until the result is dropped, tokio's clock advances by a millisecond each time that all ready tasks have run, and
-/// never faster than the real one. Needs a runtime with one thread.
+/// Pauses tokio's clock, and advances it by 1 ms each time that all ready tasks have run, but never faster than real
+/// time. The clock advances this way until the returned set is dropped. Needs a current-thread runtime.
 #[must_use]
 pub fn stepped() -> JoinSet<()> {
     tokio::time::pause();

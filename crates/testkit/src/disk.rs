@@ -1,5 +1,5 @@
-//! An in-memory disk for redb with injected faults: power loss, I/O errors, a full disk, slow or hanging syncs, and
-//! syncs that are not carried out.
+//! An in-memory storage backend for redb with injected faults: power loss, I/O errors, a full disk, slow or hanging
+//! syncs, and syncs that report success without persisting anything.
 
 use std::io;
 use std::sync::Arc;
@@ -10,44 +10,47 @@ use parking_lot::{Mutex, MutexGuard};
 use redb::StorageBackend;
 use tokio::sync::Notify;
 
-/// Unit of an atomic write.
+/// Size of a sector in bytes, the unit in which a power loss tears a write.
 const SECTOR: usize = 512;
 
 /// A fault of the disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Harm {
-    /// The next call fails.
+    /// The next read, write or other operation fails with an I/O error, which ends the fault.
     FailsOnce,
     /// Writes fail because the disk is full.
     Full,
-    /// Syncs do not return until the fault ends.
+    /// Syncs hang until the fault ends. The wait happens in [`Plug::settling`].
     Hangs,
-    /// Each sync takes this long.
+    /// Each sync takes this long. The wait happens in [`Plug::settling`].
     Slow(Duration),
-    /// Syncs are not carried out: later writes are lost at a power loss.
+    /// Syncs report success but persist nothing, so a power loss discards all writes since this fault began.
     Lies,
 }
 
-/// The disk of a machine, which survives its processes. Clones are the same disk.
+/// A simulated disk, whose content outlives the simulated processes that use it. Clones share the same disk.
 #[derive(Clone, Debug, Default)]
 pub struct Disk {
     platter: Arc<Mutex<Platter>>,
+    /// Wakes hanging syncs when the fault changes or the process is detached.
     mended: Arc<Notify>,
 }
 
+/// The content and the state of a disk.
 #[derive(Debug, Default)]
 struct Platter {
     bytes: Vec<u8>,
-    /// Oldest first.
+    /// The writes since the last sync, oldest first.
     unsynced: Vec<Write>,
     harm: Option<Harm>,
-    /// The real content during [`Harm::Lies`].
+    /// During [`Harm::Lies`], the content that is really persisted, to which a power loss reverts.
     truth: Option<Vec<u8>>,
-    /// Number of the process that uses the disk; 0 for none.
+    /// The sequence number of the attached process; 0 if there is none.
     user: u64,
+    /// How many processes have been attached so far.
     users: u64,
     has_failed: bool,
-    /// Syncs whose duration the process has not waited for yet.
+    /// Number of syncs whose simulated delay the process has not yet awaited through `Plug::settling`.
     syncs: u32,
 }
 
@@ -82,8 +85,8 @@ impl Disk {
         self.mended.notify_waiters();
     }
 
-    /// Power loss. Of each unsynced write, `chance` (called with its offset) decides whether all, some or none of
-    /// it stays.
+    /// Simulates a power loss, and detaches the process. Each unsynced write survives fully, in part or not at all.
+    /// That is decided by `chance`, which gets the write's offset and returns a random number.
     pub fn lose_power(&self, chance: impl Fn(u64) -> u64) {
         self.unplug();
         let mut platter = self.platter.lock();
@@ -117,7 +120,7 @@ impl Disk {
         matches!(self.platter.lock().harm, Some(Harm::Hangs | Harm::Slow(_)))
     }
 
-    /// Whether a call of the current or last process failed.
+    /// Whether an injected fault has failed an operation of the most recently attached process.
     pub fn has_failed(&self) -> bool {
         self.platter.lock().has_failed
     }
@@ -132,7 +135,8 @@ impl Platter {
     }
 }
 
-/// The connection of a process to its disk.
+/// One process's handle to the disk, which is its redb `StorageBackend`. All its operations fail once the process is
+/// detached.
 #[derive(Clone, Debug)]
 pub struct Plug {
     disk: Disk,
@@ -140,7 +144,8 @@ pub struct Plug {
 }
 
 impl Plug {
-    /// Waits for the duration of all syncs. redb itself cannot wait with paused time.
+    /// Returns an async function that waits out the simulated delay of the syncs so far. Slow and hanging syncs are
+    /// modelled here, because redb's calls are synchronous and cannot wait on tokio's paused clock.
     pub fn settling(&self) -> Arc<dyn Fn() -> BoxFuture<'static, ()> + Send + Sync> {
         let plug = self.clone();
         Arc::new(move || Box::pin(plug.clone().settle()))
@@ -202,7 +207,7 @@ impl StorageBackend for Plug {
         Ok(())
     }
 
-    /// Survives a power loss at once: file systems journal the length.
+    /// The new length survives a power loss without a sync, because file systems journal it.
     fn set_len(&self, len: u64) -> io::Result<()> {
         let len = position(len)?;
         self.platter(true)?.bytes.resize(len, 0);

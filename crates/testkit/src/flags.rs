@@ -1,14 +1,16 @@
-//! Checks that a command line follows Go's flag syntax.
+//! Assertions that a clap command accepts the flag syntax of Go's package `flag`, such as `-name=value` with one dash.
 
 use clap::{Arg, Command, Error};
 
+/// Suffixes of a boolean flag that Go reads as true. `FALSE` has those for false, and `NEITHER` some that Go rejects.
 const TRUE: [&str; 7] = ["", "=true", "=1", "=t", "=T", "=TRUE", "=True"];
 const FALSE: [&str; 6] = ["=false", "=0", "=f", "=F", "=FALSE", "=False"];
 const NEITHER: [&str; 6] = ["=", "=yes", "=on", "=tRUE", "=2", "= true"];
 
-/// Checks all spellings of every flag, invalid booleans (exit code 2) and help (exit code 0).
+/// Asserts that all of Go's spellings of each flag give the same result, that invalid booleans and arguments exit with
+/// code 2, and that help exits with code 0.
 ///
-/// `parse` parses a line and returns the result as text, for comparison.
+/// `parse` parses the arguments of one command line, and returns the result as text so that results can be compared.
 pub fn assert_go_spellings(command: &Command, parse: impl Fn(&[&str]) -> Result<String, Error>) {
     let lines = Lines { parse };
     for arg in command.get_arguments() {
@@ -26,7 +28,7 @@ pub fn assert_go_spellings(command: &Command, parse: impl Fn(&[&str]) -> Result<
     }
 }
 
-/// The default, or a value that is valid for addresses, or for numbers and texts.
+/// A valid value for the flag: its default, or else an address or `1`, depending on the name of its value.
 fn sample(arg: &Arg) -> String {
     match arg.get_default_values() {
         [value, ..] => value.to_str().expect("defaults are text").to_owned(),
@@ -64,7 +66,7 @@ impl<P: Fn(&[&str]) -> Result<String, Error>> Lines<P> {
         self.assert_ends(&[&two], 2);
     }
 
-    /// Asserts that all lines have the same result, and returns it.
+    /// Asserts that all command lines parse to the same result, and returns that result.
     fn assert_alike(&self, lines: &[&[&str]]) -> String {
         let mut first = None;
         for line in lines {

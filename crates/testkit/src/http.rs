@@ -1,4 +1,4 @@
-//! Requests to HTTP servers without TLS on the loopback interface.
+//! A minimal HTTP/1.1 client for tests, which sends plain requests to a port of 127.0.0.1.
 
 use std::fmt::Write as _;
 use std::io;
@@ -6,7 +6,7 @@ use std::io;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-/// Status, head in lower case, and body.
+/// A response: its status code, its status line and headers in lower case, and its body.
 pub type Answer = (u16, String, String);
 
 /// Sends a GET request on a new connection.

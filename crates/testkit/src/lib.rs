@@ -1,5 +1,6 @@
-//! Helpers for tests: golden files, the check of pure modules, waiting for conditions, a certificate authority.
-//! Only for tests and the harness in `e2e`: its functions panic like assertions.
+//! Helpers for tests, such as golden files, polling for a condition, a check that `src/core` does no I/O, a certificate
+//! authority, and fakes of the API server, a disk and sentry. Only tests and the harness in `e2e` may use this crate,
+//! because its functions panic like assertions.
 //!
 //! ```
 //! /// Waits for a condition, not for a time.
@@ -69,22 +70,24 @@ fn first_difference(expected: &str, actual: &str) -> String {
     }
 }
 
-/// The size of a search or a load. It is `all` if `SIM_SEEDS` is set, as in the long tests. `few` suits a debug build.
+/// Chooses how much work a test does, such as its number of cases or clients. Returns `all` if `SIM_SEEDS` is set, as
+/// in the long tests, and otherwise `few`, which should be small enough for a debug build.
 pub fn few_or_all<T>(few: T, all: T) -> T {
     if std::env::var_os("SIM_SEEDS").is_some() { all } else { few }
 }
 
-/// Connects from the address 127.0.0.`last`, as one of several clients with their own addresses.
+/// Connects to `server` from the source address 127.0.0.`last`, so that a test can act as several clients with
+/// different addresses.
 pub async fn tcp_from(last: u8, server: SocketAddr) -> std::io::Result<tokio::net::TcpStream> {
     let socket = tokio::net::TcpSocket::new_v4()?;
-    // Otherwise no server could listen on the port of this connection.
+    // Without `SO_REUSEADDR`, this connection's local port would be blocked for servers that want to listen on it.
     socket.set_reuseaddr(true)?;
     socket.set_nodelay(true)?;
     socket.bind(([127, 0, 0, last], 0).into())?;
     socket.connect(server).await
 }
 
-/// Text that must not appear in a pure module.
+/// Source text that indicates I/O, a clock, randomness or async, and must therefore not appear in `src/core`.
 const IMPURE: [&str; 17] = [
     "tokio::",
     "kube::",
@@ -105,8 +108,8 @@ const IMPURE: [&str; 17] = [
     ".await",
 ];
 
-/// Fails if a file below `src/core` uses I/O, clocks, randomness, the environment or async. Tests in these files
-/// may.
+/// Panics if a file below `src/core` uses I/O, clocks, randomness, the environment or async. This is a text search,
+/// which skips comment lines and test code.
 pub fn assert_core_is_pure(manifest_dir: &str) {
     let core = Path::new(manifest_dir).join("src/core");
     let files = files(&core, "rs");
@@ -132,8 +135,8 @@ pub fn files(folder: &Path, extension: &str) -> Vec<PathBuf> {
         .collect()
 }
 
-/// Polls `condition` until it returns a value. Panics with `what` when `deadline` has passed on the real clock and on
-/// tokio's, which a test may have paused or slowed down.
+/// Polls `condition` until it returns a value. Panics with the description `what` once `deadline` has elapsed on both
+/// the real clock and tokio's clock, which a test may have paused or slowed down.
 pub async fn wait_until<T, F: Future<Output = Option<T>>>(
     what: &str,
     deadline: Duration,

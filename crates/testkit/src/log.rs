@@ -11,8 +11,8 @@ use tracing_subscriber::Registry;
 use tracing_subscriber::filter::LevelFilter;
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt as _};
 
-/// Switches logging off for the whole process. Without a subscriber, tracing prepares each span for the crate `log`,
-/// and openraft has some dozens of spans for each message.
+/// Switches logging off for the whole process, to save CPU time. Without any subscriber, tracing still prepares each
+/// span for the crate `log`, and openraft opens dozens of spans for each message.
 pub fn switch_off() {
     static OFF: Once = Once::new();
     OFF.call_once(|| {
@@ -21,7 +21,7 @@ pub fn switch_off() {
     });
 }
 
-/// Log lines of the thread that made this, until it is dropped.
+/// Captures the log lines of the thread that created it, until it is dropped.
 pub struct LogLines {
     lines: Lines,
     _guard: DefaultGuard,
@@ -29,8 +29,9 @@ pub struct LogLines {
 
 /// A second subscriber, which exists as long as the process and enables nothing.
 ///
-/// tracing remembers for each message whether any subscriber wants it. While there is only one subscriber, it asks that
-/// of the thread that logs the message first. So a thread without [`LogLines`] would disable the message for all.
+/// tracing caches for each call site whether any subscriber is interested. While only one subscriber exists, it asks
+/// just the subscriber of the thread that first reaches the call site. If that thread had no [`LogLines`], the call
+/// site would be disabled for all threads.
 static ANOTHER: LazyLock<Dispatch> = LazyLock::new(|| Dispatch::new(Registry::default().with(LevelFilter::OFF)));
 
 impl LogLines {

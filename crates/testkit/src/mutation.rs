@@ -1,20 +1,20 @@
-//! What a bad disk does to a file, for property tests.
+//! Random corruptions of a file's content, like those of a faulty disk, for property tests.
 
 use proptest::prelude::*;
 use proptest::sample::Index;
 
 const SECTOR: usize = 512;
 
-/// A change at some place of a file.
+/// One corruption of a file. The `Index` selects the byte position, relative to the file's length.
 #[derive(Clone, Debug)]
 pub enum Mutation {
-    /// A bit flips: in the byte at this position, the bit with this number.
+    /// One bit of the byte at this position is flipped. The number, from 0 to 7, selects the bit.
     Flip(Index, u8),
-    /// The file ends early.
+    /// The file is truncated at this position.
     Cut(Index),
-    /// So many sectors have zeros.
+    /// This number of 512-byte sectors is zeroed, starting with the sector that contains the position.
     Zero(Index, usize),
-    /// Other bytes are there.
+    /// These bytes overwrite the content at this position. The file does not grow.
     Overwrite(Index, Vec<u8>),
 }
 
@@ -34,7 +34,7 @@ impl Arbitrary for Mutation {
 }
 
 impl Mutation {
-    /// The changed content. It may be the same by chance.
+    /// Returns a corrupted copy of `content`. By chance it can equal the original, for example if zeros are zeroed.
     pub fn of(&self, content: &[u8]) -> Vec<u8> {
         let mut changed = content.to_vec();
         let (Self::Flip(at, _) | Self::Cut(at) | Self::Zero(at, _) | Self::Overwrite(at, _)) = self;

@@ -1,20 +1,24 @@
-//! Ports for processes that cannot report which port they use.
+//! Reserves free TCP ports for tested processes that must be told their port, because they cannot report one that they
+//! have picked.
 
 use std::net::{Ipv4Addr, TcpListener, UdpSocket};
 use std::ops::Range;
 use std::sync::Mutex;
 
-/// Linux uses none of these for outgoing connections.
+/// The ports to hand out. They are below Linux's default ephemeral range, so no outgoing connection takes one.
 const ALL: Range<u16> = 11_000..30_000;
+/// Number of consecutive ports that a test program claims at a time.
 const BLOCK: u16 = 100;
 
-/// Returns a TCP port that stays free until a process of the caller listens on it, also beside other test programs.
+/// Returns a TCP port that is free now, and that no other call hands out, even in test programs that run at the same
+/// time.
 pub fn free_port() -> u16 {
     static PORTS: Mutex<Ports> = Mutex::new(Ports::NONE);
     PORTS.lock().expect("there were enough ports so far").take()
 }
 
-/// The blocks of ports of one test program. A block belongs to whoever has bound its first port for UDP.
+/// The blocks of ports that this test program has claimed. It claims a block by binding a UDP socket to the block's
+/// first port, which acts as a lock between processes.
 struct Ports {
     claims: Vec<UdpSocket>,
     unused: Range<u16>,

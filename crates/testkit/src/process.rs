@@ -1,4 +1,4 @@
-//! Processes of the tested programs.
+//! Runs a tested program as a child process, with its output in a log file.
 
 use std::fs::{self, OpenOptions};
 use std::future::ready;
@@ -17,7 +17,7 @@ pub struct Process {
 }
 
 impl Process {
-    /// Starts a program without input. Its output is appended to the file `log` in this folder.
+    /// Starts a program with an empty stdin. Its stdout and stderr are appended to the file `log` in `folder`.
     pub fn start(program: &mut Command, folder: &Path) -> Self {
         let log = folder.join("log");
         let file = OpenOptions::new().create(true).append(true).open(&log).expect("a log can be made");
@@ -35,32 +35,32 @@ impl Process {
         fs::read_to_string(&self.log).expect("the log is text")
     }
 
-    /// Whether it has not ended yet.
+    /// Whether the process is still running.
     pub fn is_running(&mut self) -> bool {
         self.child.try_wait().expect("it is a child").is_none()
     }
 
-    /// Waits until it ends by itself.
+    /// Waits for the process to exit by itself. Panics with its log if that takes longer than `deadline`.
     pub async fn ends(&mut self, deadline: Duration) -> ExitStatus {
         let status = || ready(self.child.try_wait().expect("it is a child"));
         let ended = timeout(deadline, wait_until("the process ends", Duration::MAX, status)).await;
         ended.unwrap_or_else(|_| panic!("the process does not end within {deadline:?}: {}", self.log()))
     }
 
-    /// Sends a signal. `name` as for `kill -s`, such as `STOP`.
+    /// Sends a signal to the process. `name` is written as for `kill -s`, such as `STOP`.
     pub fn signal(&self, name: &str) {
-        // The program `kill` is not on every machine.
+        // Use the shell's built-in `kill`, because not every machine has the program of that name.
         let sent = Command::new("sh").args(["-c", &format!("kill -s {name} {}", self.id())]).status();
         assert!(sent.expect("there is a shell").success(), "the process has ended: {}", self.log());
     }
 
-    /// Ends it like a crash.
+    /// Kills the process with SIGKILL to simulate a crash, and waits until it is gone.
     pub fn kill(&mut self) {
         self.child.kill().expect("it is a child");
         self.child.wait().expect("it is a child");
     }
 
-    /// Largest resident memory since the start (`VmHWM`), in MiB.
+    /// The peak resident memory of the process (`VmHWM`), in MiB.
     pub fn most_memory_mib(&self) -> u64 {
         memory_mib(&self.id().to_string(), "VmHWM")
     }
@@ -73,7 +73,7 @@ impl Drop for Process {
     }
 }
 
-/// A size in `/proc/<process>/status`, such as `VmRSS`. `process` is an id or `self`.
+/// Reads a memory size such as `VmRSS` from `/proc/<process>/status`, in MiB. `process` is a process id or `self`.
 pub fn memory_mib(process: &str, name: &str) -> u64 {
     let status = fs::read_to_string(format!("/proc/{process}/status")).expect("the process runs");
     let size = status.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':')).expect("a size");

@@ -1,11 +1,11 @@
-//! The hash ring of one actor type, as daprd 1.16 to 1.18 builds it
+//! A model of the consistent hash ring by which daprd 1.16 to 1.18 finds the host of an actor, for one actor type
 //! (docs/compatibility/placement.md#the-hash-ring).
 
 use std::cell::RefCell;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-/// Default of placement's `--replicationFactor`.
+/// Number of virtual nodes for each host. This is the default of placement's `--replicationFactor`.
 pub const REPLICATION_FACTOR: usize = 100;
 
 /// Hashes of all virtual nodes in ascending order, each with its host.
@@ -37,7 +37,8 @@ fn hash(text: &str) -> u64 {
     u64::from_le_bytes(first)
 }
 
-/// Cached, because simulations build thousands of rings from few hosts.
+/// The hashes of a host's virtual nodes. They are cached, because simulations build thousands of rings from a few
+/// hosts.
 fn virtual_nodes(host: &Arc<str>) -> Vec<u64> {
     thread_local!(static KNOWN: RefCell<HashMap<Arc<str>, Vec<u64>>> = RefCell::default());
     let make = || (0..REPLICATION_FACTOR).map(|index| hash(&format!("{host}{index}"))).collect();

@@ -1,4 +1,4 @@
-//! The RPCs in the `.proto` files, for tests that must go through all of them.
+//! Lists the RPCs that the `.proto` files define, for tests that must cover every one of them.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -10,7 +10,7 @@ pub struct Rpc {
     pub service: String,
     /// Name of the method.
     pub method: String,
-    /// Path of its requests.
+    /// The HTTP/2 path of the method: `/package.Service/Method`.
     pub path: String,
 }
 
@@ -36,7 +36,8 @@ pub fn all() -> Vec<Rpc> {
     found
 }
 
-/// Fails unless `tested` has exactly the methods of `service`. `GetJob` may also be written `get_job`.
+/// Panics unless `tested` names exactly the methods of `service`. Case and underscores are ignored, so `GetJob` may be
+/// written `get_job`.
 pub fn assert_complete<'a>(service: &str, tested: impl IntoIterator<Item = &'a str>) {
     let plain = |method: &str| method.replace('_', "").to_lowercase();
     let defined: BTreeSet<_> =

@@ -1,4 +1,4 @@
-//! Plays the seeds of a simulation on all cores, and collects what its invariants find.
+//! Runs a deterministic simulation with many random seeds on all cores, and collects the violations of its invariants.
 
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -13,23 +13,25 @@ use parking_lot::Mutex;
 
 use crate::process::memory_mib;
 
-/// Number of seeds after which a long run reports its progress.
+/// A long run prints its progress each time that it has finished this many seeds.
 const REPORT_AFTER: u64 = 1000;
 
-/// The first violation of each invariant, by name.
+/// For the name of each violated invariant, a description of its first violation.
 pub type Violations = BTreeMap<&'static str, String>;
 
-/// Name of the violation of a seed that panics, which breaks off its run.
+/// The name under which a panic is recorded in [`Violations`]. A panic aborts only the run of its own seed.
 pub const PANIC: &str = "no panic";
 
-/// The message of a panic.
+/// Extracts the message from the payload of a caught panic.
 pub fn message(panic: &(dyn Any + Send)) -> &str {
     let formatted = panic.downcast_ref::<String>().map(String::as_str);
     formatted.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("no message")
 }
 
-/// Runs seeds on all cores until `enough`, which sees the violations of each seed, returns true. Returns the violations
-/// of the lowest seed. Switches logging off.
+/// Calls `play` with each seed, on all cores, and switches logging off. Stops early once `enough`, which gets the
+/// violations of each finished seed, returns true.
+///
+/// For each violated invariant, returns the violation from the lowest seed.
 pub fn explore(
     seeds: Range<u64>,
     play: impl Fn(u64) -> Violations + Sync,
@@ -67,7 +69,8 @@ pub fn explore(
     found.into_inner().into_iter().map(|(name, (_, text))| (name, text)).collect()
 }
 
-/// Runs all these seeds of a simulation without an injected fault. Reports violations at once.
+/// Like [`explore`], but never stops early, and prints violations and progress at once under the name `what`. It is for
+/// runs without a deliberately injected bug, in which no violation is expected.
 pub fn survey(what: &str, seeds: Range<u64>, play: impl Fn(u64) -> Violations + Sync) -> Violations {
     let (start, played) = (Instant::now(), AtomicU64::new(0));
     let all = seeds.end.saturating_sub(seeds.start);
@@ -85,12 +88,14 @@ pub fn survey(what: &str, seeds: Range<u64>, play: impl Fn(u64) -> Violations + 
     explore(seeds, play, report)
 }
 
-/// Prints a line at once. The test harness keeps what `println!` prints until the test has failed.
+/// Writes a line directly to stderr. `println!` would not do, because the test harness captures its output and shows it
+/// only after a test has failed.
 fn say(line: Arguments<'_>) {
     drop(writeln!(std::io::stderr(), "{line}"));
 }
 
-/// The seeds of `SIM_SEEDS`: a number of seeds, a range, or `all`. Without it there are few, as suits a debug build.
+/// The seeds that the environment variable `SIM_SEEDS` asks for: a count such as `5000`, a range such as `5000..6000`,
+/// or `all` for `0..all`. If it is unset, the result is `0..few`, which should be small enough for a debug build.
 pub fn wanted(few: u64, all: u64) -> Range<u64> {
     let Ok(seeds) = std::env::var("SIM_SEEDS") else { return 0..few };
     if seeds == "all" {
@@ -101,7 +106,7 @@ pub fn wanted(few: u64, all: u64) -> Range<u64> {
     parse(start)..parse(end)
 }
 
-/// The only seed to play, which `SIM_SEED` names.
+/// The single seed to replay, if the environment variable `SIM_SEED` names one.
 pub fn replayed() -> Option<u64> {
     std::env::var("SIM_SEED").ok()?.parse().ok()
 }

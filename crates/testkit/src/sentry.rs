@@ -1,4 +1,5 @@
-//! A sentry in this process, with real TLS and gRPC. It signs every request, and records the tokens.
+//! A fake sentry that runs inside the test process, with real TLS and gRPC. It signs every certificate request without
+//! authentication, and records the tokens that it was sent.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -16,9 +17,10 @@ use tonic::{Code, Request, Response, Status};
 
 use crate::ca::TestCa;
 
-/// Serves the trust domain `localhost` from the namespace `default` until it is dropped.
+/// A running fake sentry, which stops when it is dropped. Its identity is in the trust domain `localhost` and the
+/// namespace `default`.
 pub struct Sentry {
-    /// Has signed all certificates.
+    /// The CA that signs the sentry's own certificate and all that it issues.
     pub ca: Arc<TestCa>,
     address: SocketAddr,
     folder: TempDir,
@@ -55,19 +57,21 @@ impl Sentry {
         ]
     }
 
-    /// The tokens of all requests.
+    /// The authentication token of each signing request so far.
     pub fn tokens(&self) -> Vec<String> {
         self.tokens.lock().clone()
     }
 
-    /// A connection to a port of the loopback interface, with a certificate for the SPIFFE ID `id`.
+    /// An mTLS gRPC channel to a port of 127.0.0.1. The client has a certificate for the SPIFFE ID `id`, and accepts a
+    /// server whose identity satisfies `server`.
     pub fn channel(&self, port: u16, id: &str, server: PeerRule) -> Channel {
         let tls = tls::client_mtls(self.ca.svid(id), self.ca.anchors(), server);
         client::channel(&format!("127.0.0.1:{port}"), Some(tls)).expect("an address")
     }
 
-    /// Asserts that only other replicas of `app_id` reach its port for them, and that its port for sidecars serves no
-    /// RPC but those of the gRPC `service`. The RPCs of replicas trust their caller.
+    /// Asserts that a replicated service keeps its two ports apart, which matters because the RPCs between replicas
+    /// trust their caller. The port `for_replicas` must accept only the service's own identity, `app_id`. The port
+    /// `for_sidecars` must serve a sidecar only the RPCs of the gRPC `service`.
     pub async fn assert_ports_are_apart(&self, app_id: &str, service: &str, for_replicas: u16, for_sidecars: u16) {
         let own = format!("spiffe://localhost/ns/default/{app_id}");
         let connect = |port, id: &str| self.channel(port, id, PeerRule::Exactly(own.parse().expect("a SPIFFE ID")));
@@ -85,7 +89,7 @@ impl Sentry {
             }
             if rpc.service != service {
                 let answer = call(connect(for_sidecars, app), &rpc.path).await;
-                // Placement has this one for the operator.
+                // Placement serves `Absences` on this port too, but only to the operator.
                 let is_guarded = (service, rpc.service.as_str()) == ("Placement", "Absences");
                 let refusal = if is_guarded { Code::PermissionDenied } else { Code::Unimplemented };
                 assert_eq!(answer.expect("an answer"), Some(refusal), "{}", rpc.path);
@@ -94,7 +98,8 @@ impl Sentry {
     }
 }
 
-/// The status in the headers of the answer to a request without a message; `Err` if the connection is refused.
+/// Calls `path` with an empty body, and returns the gRPC status in the response's headers, if there is one. `Err` if
+/// the connection or the TLS handshake fails.
 async fn call(mut channel: Channel, path: &str) -> Result<Option<Code>, transport::Error> {
     let request = http::Request::post(path).header("content-type", "application/grpc");
     std::future::poll_fn(|context| channel.poll_ready(context)).await?;

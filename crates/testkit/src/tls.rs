@@ -1,4 +1,5 @@
-//! TLS with certificates of a [`TestCa`].
+//! TLS setups for tests, with certificates from a [`TestCa`]: a client and a listener for webhooks, and fixed workload
+//! identities.
 
 use std::io;
 use std::net::SocketAddr;
@@ -21,7 +22,7 @@ const WEBHOOK: &str = "dapr-webhook.dapr-system.svc";
 /// A connection to a webhook.
 pub type Stream = tokio_rustls::client::TlsStream<TcpStream>;
 
-/// Connects to a webhook as the API server does.
+/// A TLS client that connects to a webhook as the API server does.
 #[derive(Debug, Clone)]
 pub struct WebhookClient {
     /// Where the webhook listens.
@@ -30,7 +31,8 @@ pub struct WebhookClient {
 }
 
 impl WebhookClient {
-    /// Also returns the socket and the TLS settings with which the webhook must be served.
+    /// Creates a client, together with the listener and the TLS configuration with which the test must serve the
+    /// webhook.
     pub async fn new() -> (Self, TcpListener, Arc<ServerConfig>) {
         let (mut server, mut client) = TestCa::new().webhook();
         server.alpn_protocols = vec![b"http/1.1".to_vec()];
@@ -40,7 +42,7 @@ impl WebhookClient {
         (Self { address, tls: Arc::new(client) }, listener, Arc::new(server))
     }
 
-    /// Connects from the address 127.0.0.`last`.
+    /// Connects to the webhook from the source address 127.0.0.`last`.
     pub async fn connect_from(&self, last: u8) -> io::Result<Stream> {
         let (name, tcp) = (WEBHOOK.try_into().expect("a DNS name"), crate::tcp_from(last, self.address).await?);
         TlsConnector::from(Arc::clone(&self.tls)).connect(name, tcp).await
@@ -48,14 +50,14 @@ impl WebhookClient {
 }
 
 impl TestCa {
-    /// The identity of a workload. It never changes.
+    /// A receiver with a new certificate and key (SVID) for `spiffe_id`. The certificate is never renewed.
     pub fn svid(&self, spiffe_id: &str) -> SvidRx {
         let leaf = self.leaf(spiffe_id, |_| {});
         let svid = Svid::from_pem(leaf.chain_pem.as_bytes(), key(&leaf)).expect("the leaf is an SVID");
         watch::channel(Some(Arc::new(svid))).1
     }
 
-    /// The root as the only trust anchor. It never changes.
+    /// A receiver with this CA's root as the only trust anchor. The anchors never change.
     pub fn anchors(&self) -> AnchorsRx {
         let anchors = TrustAnchors::parse(self.root_pem()).expect("the root is a certificate");
         watch::channel(Some(Arc::new(anchors))).1

@@ -1,4 +1,5 @@
-//! What a client has asked, and the faults that a test can answer it with.
+//! The record of a request to the fake API server, and the faults that a test can inject in place of the normal
+//! response.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -27,38 +28,38 @@ pub enum Verb {
 /// A request that the server received.
 #[derive(Debug, Clone)]
 pub struct Asked {
-    /// When it arrived, by the test's clock.
+    /// When the request arrived, on tokio's clock, which a test may have paused.
     pub at: Instant,
-    /// Method of HTTP.
+    /// The HTTP method.
     pub method: Method,
-    /// Derived from method, path and query.
+    /// The kind of request, derived from its method, path and query.
     pub verb: Verb,
-    /// Path of its URL.
+    /// The path of the URL.
     pub path: String,
-    /// Query of its URL, encoded.
+    /// The query string of the URL, still percent-encoded.
     pub query: String,
-    /// Null if it has none.
+    /// The JSON body, or null if the request has none.
     pub body: Value,
 }
 
-/// A fault of one request.
+/// How the server mishandles one request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fault {
-    /// A `Status` with this code.
+    /// The server responds with a Kubernetes `Status` that has this HTTP code.
     Status(u16),
-    /// A `Status` with this code and message.
+    /// The server responds with a Kubernetes `Status` that has this HTTP code and message.
     Refusal(u16, &'static str),
-    /// 429 with a number of seconds to wait.
+    /// The server responds with 429, and asks the client to retry after this many seconds.
     TooManyRequests(u32),
-    /// Code and body of a proxy's response.
+    /// The response has this HTTP code and plain body instead of a `Status`, as if it came from a proxy.
     Proxy(u16, &'static str),
-    /// The request is served after this time.
+    /// The request is served normally, but after this delay.
     Late(Duration),
     /// The request is never answered.
     Silence,
     /// The connection is reset before the response.
     HangUp,
-    /// The watch ends without an event.
+    /// The response is 200 with an empty body, so a watch ends without an event.
     EndsAtOnce,
 }
 

@@ -1,4 +1,4 @@
-//! Responses of the server.
+//! Builds the HTTP responses of the fake API server.
 
 use std::io;
 
@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 pub(super) type Answer = Response<UnsyncBoxBody<Bytes, io::Error>>;
 
-/// A Kubernetes `Status`, as for a failed request.
+/// An error response with a Kubernetes `Status`, whose `reason` is derived from the code.
 pub(super) fn status(code: u16, message: &str, details: &Value) -> Answer {
     // Clients recognise a missing object by the reason, not by the code.
     let reason = match code {
@@ -30,7 +30,7 @@ pub(super) fn failure(code: u16, reason: &str, message: &str, details: &Value) -
     whole(code, text.to_string())
 }
 
-/// A response with this body.
+/// A response whose whole body is `text`, as opposed to a streamed one.
 pub(super) fn whole(code: u16, text: String) -> Answer {
     let body = Full::new(Bytes::from(text)).map_err(|never| match never {});
     Response::builder().status(code).body(body.boxed_unsync()).expect("the code is one of HTTP's")

@@ -1,4 +1,5 @@
-//! The response to a watch: changes since a version, bookmarks, and its end.
+//! Streams the events of one watch on the fake API server: the changes after a resource version, and periodic
+//! bookmarks, until the watch times out or a test ends it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,14 +12,16 @@ use tokio::time::{Instant, sleep_until};
 
 use super::world::{Change, Form, Place, World};
 
-/// Interval of bookmarks on a quiet watch.
+/// How often a watch sends a bookmark event when it has no changes to send.
 pub(super) const BOOKMARK_EVERY: Duration = Duration::from_mins(1);
 
 pub(super) struct WatchStream {
     pub(super) world: Arc<Mutex<World>>,
     pub(super) changed: watch::Receiver<()>,
+    /// The resource version up to which changes have been sent.
     pub(super) position: u64,
-    /// See `World::last_watch`.
+    /// The sequence number of this watch, which decides whether a test has ended it or made it hang. See
+    /// `World::last_watch`.
     pub(super) number: u64,
     pub(super) end_at: Instant,
     pub(super) bookmark_at: Instant,

@@ -1,4 +1,5 @@
-//! The objects of the server and their history, and how requests read them.
+//! The state of the fake API server, which includes its objects and their history, and the handlers for discovery and
+//! lists.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -7,7 +8,7 @@ use serde_json::{Value, json};
 use super::request::{Asked, Faults};
 use super::response::{Answer, status, whole};
 
-/// Plural, namespace and name of an object.
+/// Identifies an object: the plural of its resource type, its namespace, and its name.
 pub type Key = (String, String, String);
 
 pub(super) fn key(plural: &str, namespace: &str, name: &str) -> Key {
@@ -17,22 +18,24 @@ pub(super) fn key(plural: &str, namespace: &str, name: &str) -> Key {
 #[derive(Default)]
 pub(super) struct World {
     pub(super) revision: u64,
-    /// Older versions are forgotten.
+    /// The oldest resource version from which a watch or a paged list can continue. Compaction raises it.
     pub(super) oldest: u64,
-    /// Plural to `/api/v1` or `/apis/<group>/<version>`.
+    /// The served resource types: for each plural, its URL prefix `/api/v1` or `/apis/<group>/<version>`.
     pub(super) resources: BTreeMap<String, String>,
     pub(super) objects: BTreeMap<Key, Value>,
     pub(super) changes: Vec<Change>,
-    /// Remaining objects of paged lists, by continue token.
+    /// For each continue token, the resource version of the paged list and the objects that it has yet to return.
     pub(super) pages: HashMap<String, (u64, Vec<Value>)>,
     pub(super) asked: Vec<Asked>,
-    /// The writes that succeeded.
+    /// The write requests that succeeded.
     pub(super) accepted: Vec<Asked>,
     pub(super) faults: Option<Faults>,
     pub(super) is_stopped: bool,
-    /// Number of the last watch. Watches up to number `ended` have ended, and those up to `dead` hang.
+    /// The sequence number of the most recently opened watch. Watches are numbered from 1.
     pub(super) last_watch: u64,
+    /// Watches with a number up to this one have been ended.
     pub(super) ended: u64,
+    /// Watches with a number up to this one hang, as on a dead connection.
     pub(super) dead: u64,
 }
 
@@ -44,7 +47,7 @@ pub(super) struct Change {
     pub(super) object: Value,
 }
 
-/// The resource or object that a path means.
+/// What a URL path refers to: a collection, or one object if it has a `name`.
 pub(super) struct Place {
     pub(super) plural: String,
     pub(super) namespace: Option<String>,
@@ -57,6 +60,7 @@ impl Place {
     }
 }
 
+/// Whether a client has asked for whole objects, or only for their metadata.
 #[derive(Clone, Copy)]
 pub(super) enum Form {
     Whole,

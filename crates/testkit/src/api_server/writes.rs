@@ -1,4 +1,5 @@
-//! Changes of objects, by tests and by clients.
+//! Creates, updates and deletes objects in the fake API server, both directly for tests and for the requests of
+//! clients.
 
 use http::header::CONTENT_TYPE;
 use http::request::Parts;
@@ -8,7 +9,8 @@ use super::response::{Answer, failure, status, whole};
 use super::world::{Change, Key, Place, World};
 
 impl World {
-    /// Returns the object as it is stored.
+    /// Creates or replaces an object, and records the event for watches. Returns the stored object, with its UID and
+    /// new resource version.
     pub(super) fn put(&mut self, key: Key, mut object: Value) -> Value {
         self.revision += 1;
         let old = self.objects.get(&key);
@@ -37,7 +39,8 @@ impl World {
         object
     }
 
-    /// A write of a subresource changes the whole object, and a POST to one is an eviction.
+    /// Handles a POST, PUT, PATCH or DELETE. Subresources are simplified: a PUT or PATCH of one applies to the whole
+    /// object, and a POST to one counts as an eviction, which deletes the object.
     pub(super) fn write(&mut self, place: &Place, request: &Parts, body: &Value) -> Answer {
         let Some(name) = &place.name else { return self.create(place, body.clone()) };
         let (key, about) = (place.key(name), json!({"name": name}));
@@ -49,7 +52,8 @@ impl World {
             _ => &body["metadata"],
         };
         let differs = |field| !expected[field].is_null() && expected[field] != object["metadata"][field];
-        // Kubernetes allows an update without a version for some kinds, but no service may rely on that.
+        // A PUT without a resource version is rejected too. Kubernetes allows it for some kinds, but no service may
+        // rely on that.
         if differs("uid") || differs("resourceVersion") || (method == "PUT" && expected["resourceVersion"].is_null()) {
             return status(409, "the object has been modified", &about);
         }
