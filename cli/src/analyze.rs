@@ -26,8 +26,8 @@ pub use text::write_findings;
 use crate::core::output::exit_code;
 use crate::core::output::words::printable_json;
 
-/// Prints the findings and returns the exit code: 2 if something was not read or rendered, 1 if a finding is as bad as
-/// `--fail-on`, else 0.
+/// Runs the rules on the loaded objects, prints the findings and returns the exit code. The code is 2 if a file could
+/// not be read or rendered, 1 if a finding has at least the severity of `--fail-on`, and otherwise 0.
 pub fn report(args: &Args, loaded: &Loaded, out: &mut impl Write) -> io::Result<u8> {
     let inventories = || loaded.self_hosted.values().chain([&loaded.inventory]);
     let mut findings: Vec<Finding> = inventories().flat_map(rules::analyze).collect();
@@ -39,7 +39,7 @@ pub fn report(args: &Args, loaded: &Loaded, out: &mut impl Write) -> io::Result<
         Threshold::Error => Severity::Error,
     };
     match write(args, &findings, inventories().flat_map(Inventory::copies).count(), &mut io::BufWriter::new(out)) {
-        // A reader such as `head` has seen enough.
+        // A broken pipe is not an error: it only means that a reader such as `head` has stopped reading.
         Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(error),
         _ if loaded.is_partial => Ok(exit_code::ERROR),
         _ => Ok(u8::from(findings.iter().any(|finding| finding.severity >= threshold))),

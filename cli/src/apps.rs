@@ -1,4 +1,5 @@
-//! Asks sidecars, the operator and placement about apps and actors.
+//! Collects the data for `sidecars`, `actors` and `describe app`. It queries the sidecars' metadata API, the operator
+//! and placement, all through port forwarding.
 
 use std::collections::BTreeSet;
 
@@ -25,9 +26,9 @@ use crate::forward::Port;
 use crate::health::Asked;
 use crate::{control_plane, health, inventory, jobs};
 
-/// Pods that are asked at a time.
+/// Max number of pods that are queried concurrently.
 const CONCURRENT: usize = 32;
-/// The part of the remaining time that one pod may take, so that a dead node leaves time for the others.
+/// The fraction of the remaining time that one pod may take, so that a dead node leaves time for the others.
 const TIME_SHARE: f32 = 0.2;
 
 fn port(pod: &Pod, number: impl FnOnce(&Container) -> u16) -> Seen<Port<'_>> {
@@ -43,6 +44,8 @@ async fn sidecar(cluster: &Cluster, mut pod: Pod, anchors: &[Certificate]) -> Si
     Sidecar::new(&pod, reported, anchors)
 }
 
+/// Fetches the metadata of each pod's sidecar, in the order of `pods`. If `cluster.asking_time` is set, no further
+/// request starts after that time, and the remaining sidecars are reported as timed out.
 pub async fn ask_all(cluster: &Cluster, pods: Vec<Pod>) -> Vec<Sidecar> {
     let anchors = control_plane::anchors(cluster).await.unwrap_or_default();
     let turns = &cluster.asking_time.map(|time| cluster.within(time));
@@ -66,7 +69,8 @@ fn actor_types(sidecars: &[Sidecar]) -> BTreeSet<&str> {
     sidecars.iter().flat_map(Sidecar::actor_types).map(|actors| actors.actor_type.as_str()).collect()
 }
 
-/// The beginnings of the keys of an app's jobs, and of the reminders of the types that its sidecars report.
+/// The scheduler key prefixes that select an app's jobs, the reminders of its workflows, and the reminders of the actor
+/// types that its sidecars report.
 pub async fn jobs_of(cluster: &Cluster, app_id: &str) -> Result<Vec<String>> {
     let mut pods = pods(cluster, Some(&cluster.namespace)).await?;
     pods.retain(|pod| pod.app_id.as_deref() == Some(app_id));
@@ -77,7 +81,8 @@ pub async fn jobs_of(cluster: &Cluster, app_id: &str) -> Result<Vec<String>> {
     Ok(crate::core::jobs::of_app(&cluster.namespace, app_id, actor_types(&sidecars).into_iter()))
 }
 
-/// Asks every replica of the operator what it has sent to the sidecars of an app.
+/// Asks every running replica of the operator which resources it has sent to the sidecars of an app. Returns each
+/// answer with the name of the replica's pod.
 async fn deliveries(cluster: &Cluster, namespace: &str, app_id: &str) -> Seen<Vec<(String, Seen<Page>)>> {
     let path = &format!("/sidecars.json?namespace={}&app={}", escaped(namespace), escaped(app_id));
     let ask = |pod: Pod| async move {
@@ -95,7 +100,8 @@ async fn deliveries(cluster: &Cluster, namespace: &str, app_id: &str) -> Seen<Ve
     Ok(join_all(replicas.into_iter().map(ask)).await)
 }
 
-/// Adds the app's actor types to the survey.
+/// Collects the details of one app: sidecar metadata, certificates, the operator's deliveries, and jobs. It also adds
+/// the app's actor types to `survey`, which updates the survey's findings.
 async fn details(cluster: &Cluster, survey: &mut Survey, health: &AppHealth) -> App {
     let (namespace, app_id) = (health.namespace.as_str(), health.app_id.as_str());
     let pods: Vec<Pod> = survey.apps().remove(&(namespace, app_id)).into_iter().flatten().cloned().collect();
@@ -118,19 +124,22 @@ async fn details(cluster: &Cluster, survey: &mut Survey, health: &AppHealth) -> 
     App::new(survey, health, pods.collect(), jobs)
 }
 
-/// Returns the survey of the app's namespace too. The error says why there is nothing to describe.
+/// Describes the app `name`, given as namespace and app ID. Also returns the survey of that namespace: its pods,
+/// resources and findings. The error says why there is nothing to describe.
 pub async fn describe(cluster: &Cluster, name: (&str, &str)) -> Result<(App, Survey), String> {
     let mut survey = inventory::survey(&cluster.within_part(0.5), Some(name.0)).await;
     let mut apps = health::apps(&cluster.within_part(0.4), &survey, Some(name.0), Asked::About(name.1)).await;
     let health = app::find(&survey, &apps, name)?;
     let mut app = Box::pin(details(cluster, &mut survey, &health)).await;
-    // The part about jobs tells why they are not known.
+    // Keep only the read errors for Events and Services. The app already has those of the survey, and its section about
+    // jobs reports its own.
     apps.gaps.retain(|gap| ["events", "services"].contains(&gap.plural));
     app.gaps.extend(apps.gaps);
     Ok((app, survey))
 }
 
-/// The leader's tables, if placement serves them.
+/// Fetches the actor tables from `/placement/state` of the leader. `None` if no replica serves them, for example
+/// without `--metadata-enabled`.
 async fn tables(cluster: &Cluster, placement: &[Pod]) -> Option<Value> {
     let ask = |pod| async move {
         let port = port(pod, |container| container.health_port).ok()?;
@@ -140,7 +149,8 @@ async fn tables(cluster: &Cluster, placement: &[Pod]) -> Option<Value> {
     join_all(placement.iter().map(ask)).await.into_iter().flatten().next()
 }
 
-/// The hash of a namespace's sidecars. Warns if it can only guess.
+/// Finds out which hash algorithm the sidecars of a namespace use to map an actor to its host. Prints a warning if it
+/// has to guess.
 pub async fn hash(cluster: &Cluster, namespace: &str) -> Hash {
     let ring = Hash::Ring { replication_factor: REPLICATION_FACTOR };
     let placement = match control_plane::pods(cluster, Role::Placement).await {
@@ -150,7 +160,7 @@ pub async fn hash(cluster: &Cluster, namespace: &str) -> Hash {
             return ring;
         }
     };
-    // The scheduler places no actors while a pod of placement exists.
+    // While a pod of placement exists, the scheduler does not place actors, so placement's hash ring applies.
     if !placement.is_empty() {
         let factor = |pod: &Pod| pod.container.as_ref()?.flag("--replicationFactor")?.parse().ok();
         return placement.iter().find_map(factor).map_or(ring, |replication_factor| Hash::Ring { replication_factor });

@@ -1,5 +1,5 @@
-//! `backup` and `restore`: a folder with the jobs, the CA, and their checksums. `restore` also reads the file of
-//! `dapr scheduler export`.
+//! The commands `backup` and `restore`. A backup is a folder with the scheduler's jobs, the certificate authority (CA),
+//! and their checksums. `restore` also accepts a file written by `dapr scheduler export`.
 
 mod etcd;
 mod files;
@@ -34,9 +34,11 @@ use crate::core::facts::seen::optional;
 use crate::core::output::words::printable;
 use crate::jobs;
 
-/// A transfer may take any time, but not stall for longer. Also the time for a request after a transfer.
+/// Idle timeout while the jobs are downloaded; the whole transfer has no time limit. It is also the timeout of a
+/// request that follows a transfer, when the command's own deadline may have passed.
 const STALL: Duration = Duration::from_mins(1);
 
+/// Turns an error of the scheduler's backup API into a message for the user.
 fn refused(cluster: &Cluster, status: &Status) -> anyhow::Error {
     if status.code() == Code::Unimplemented {
         return anyhow!(
@@ -48,13 +50,15 @@ fn refused(cluster: &Cluster, status: &Status) -> anyhow::Error {
     anyhow!(jobs::explained(status))
 }
 
-/// As JSON, because it is saved and written back with all its fields.
+/// Reads the cluster's Secret with the CA; `None` if it does not exist. It is read as JSON, so that no field is lost
+/// when it is saved or written back.
 async fn stored_ca(cluster: &Cluster) -> Result<Option<Value>> {
     let secret = optional(cluster.own_objects::<Secret>().json().get(SECRET).await);
     secret.with_context(|| format!("cannot read the Secret {SECRET}"))
 }
 
-/// The scheduler ends the stream without an error only after the whole file.
+/// Streams a backup of all jobs from the scheduler into `file`. The scheduler ends the stream without an error only
+/// after it has sent everything, so success means that the file is complete.
 async fn save_jobs(cluster: &Cluster, mut file: File) -> Result<()> {
     let stalled = "the scheduler has sent nothing for a minute";
     let mut client = BackupsClient::new(jobs::scheduler(cluster).await.context("cannot reach the scheduler")?);
@@ -68,7 +72,8 @@ async fn save_jobs(cluster: &Cluster, mut file: File) -> Result<()> {
     Ok(file.sync_all()?)
 }
 
-/// For `check`. The backup is good also if the user may not write this.
+/// Records the time of the backup in an annotation of the scheduler's StatefulSet, where `check` reads it. A failure
+/// only prints a warning, because the backup is valid even if the user may not patch the StatefulSet.
 async fn record(cluster: &Cluster, time: jiff::Timestamp) {
     let patch = json!({"metadata": {"annotations": {LAST_BACKUP: format!("{time:.0}")}}});
     if let Err(reason) = cluster.own_objects::<StatefulSet>().merge(Role::Scheduler.workload(), &patch).await {
@@ -76,7 +81,7 @@ async fn record(cluster: &Cluster, time: jiff::Timestamp) {
     }
 }
 
-/// The folder gets its name only when it is complete.
+/// Writes a backup to the new folder `folder`. It is built under a temporary name, and renamed only when complete.
 pub async fn save(cluster: &Cluster, folder: &Path, only: Option<Part>) -> Result<()> {
     let draft = draft(folder)?;
     let (mut files, began) = (Vec::new(), jiff::Timestamp::now());
@@ -107,9 +112,9 @@ pub struct Options {
     pub dry_run: bool,
 }
 
-/// A backup whose wanted files are intact.
+/// A backup that is ready to be restored. For a folder, the checksums of the selected files have been verified.
 pub struct Verified<'a> {
-    /// Or the file of an export.
+    /// The backup's folder, or the file of a `dapr scheduler export`.
     folder: &'a Path,
     jobs: Option<JobsFile>,
     ca: Option<Value>,
@@ -151,13 +156,15 @@ impl<'a> Verified<'a> {
         Ok(Self { folder: path, jobs: Some(JobsFile { path: path.into(), format: Format::Export }), ca: None })
     }
 
-    /// The namespace that the backup came from. Those of release 1.19.0 have at most Helm's note on the Secret,
-    /// and exports have nothing.
+    /// The namespace of the control plane from which the backup was made.
+    ///
+    /// Backups of release 1.19.0 and exports do not record it. The namespace is then taken from Helm's annotation on
+    /// the saved Secret if there is one, and is otherwise `dapr-system`.
     pub fn origin(&self) -> Result<String> {
         let path = self.folder.join(ORIGIN);
         let noted = match fs::read_to_string(&path) {
             Ok(line) if line.ends_with('\n') => line,
-            // The start of a name may be another name.
+            // A truncated name could be the name of another namespace, so it must not be used.
             Ok(_) => bail!("{} is cut off, because its line has no end; use --dapr-namespace", path.display()),
             Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
                 self.helms_namespace().unwrap_or_else(|| {
@@ -173,13 +180,15 @@ impl<'a> Verified<'a> {
         name.map_err(|allowed| anyhow!("the backup names no valid namespace: {allowed}; use --dapr-namespace"))
     }
 
-    /// Reads the file of the CA also if only the jobs are restored.
+    /// The release namespace in Helm's annotation on the saved Secret. This reads the CA's file even if only the jobs
+    /// are restored.
     fn helms_namespace(&self) -> Option<String> {
         let ca: Value = serde_json::from_slice(&fs::read(self.folder.join(CA)).ok()?).ok()?;
         ca["metadata"]["annotations"]["meta.helm.sh/release-namespace"].as_str().map(str::to_owned)
     }
 
-    /// A refusal comes before any change.
+    /// Restores the CA and the jobs. Whether the CA may be restored is checked first, so that a refusal leaves the
+    /// cluster unchanged.
     pub async fn restore(&self, cluster: &Cluster, options: Options) -> Result<()> {
         ensure!(
             self.jobs.is_some() || !options.replace_jobs,
@@ -209,7 +218,8 @@ impl<'a> Verified<'a> {
             }
             return self.restore_jobs(cluster, options).await.context("the jobs could not be restored");
         }
-        // A new CA may disturb the scheduler's replicas, and a cluster without one has no scheduler that runs.
+        // A missing CA is restored before the jobs, because the scheduler does not run without one. An existing CA is
+        // replaced after the jobs, because a new CA may disturb the scheduler's replicas.
         let ca_first = ca.take_if(|(_, _, step)| *step != CaStep::Replace);
         if let Some((saved, stored, step)) = ca_first {
             self.restore_ca(cluster, saved, stored, step).await?;
@@ -237,7 +247,7 @@ impl<'a> Verified<'a> {
                 return Ok(());
             }
             CaStep::Create => secrets.create(saved).await,
-            // The resource version refuses the write if the Secret has changed since the decision.
+            // `stored` keeps its `resourceVersion`, so the write fails if the Secret has changed since it was read.
             CaStep::Fill | CaStep::Replace => {
                 stored["data"] = saved["data"].clone();
                 secrets.replace(SECRET, &stored).await
@@ -267,7 +277,7 @@ impl<'a> Verified<'a> {
             return Ok(());
         }
         let mut file = File::open(&file.path)?;
-        // After a failed read the file ends early, which the scheduler reports.
+        // A read error ends the upload early. The scheduler notices the truncated file, and reports the error.
         let chunks = std::iter::from_fn(move || next_chunk(&mut file).ok().flatten().map(|data| BackupChunk { data }));
         let mut client = BackupsClient::new(channel);
         let restored = client

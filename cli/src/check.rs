@@ -1,4 +1,5 @@
-//! Gathers the facts for `check`, all at once. It changes nothing: the two requests that test webhooks are dry runs.
+//! Gathers the facts for the command `check`, with concurrent requests. `core::check` then evaluates them. Nothing in
+//! the cluster is changed: the requests that test the webhooks are dry runs.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,8 +32,9 @@ use crate::core::output::words::text;
 use crate::health::Asked;
 use crate::{control_plane, health, inventory};
 
+/// The injector's counter of admission requests.
 const REQUESTS: &str = "dapr_injector_sidecar_injection_requests_total";
-/// The pause before a webhook that is settling is tried again.
+/// The pause before the facts are gathered again, while a webhook fails whose pod has only just become ready.
 const RETRY_AFTER: Duration = Duration::from_millis(500);
 const CRDS: [&str; 7] = [
     include_str!("../../charts/dapr/crds/components.yaml"),
@@ -59,8 +61,9 @@ async fn dry_run(cluster: &Cluster, resource: &ApiResource, object: &Value) -> S
     }
 }
 
-/// The injector is called for it, but has nothing to refuse or to count as a fault, whoever the user is. It meets the
-/// Pod Security Standard `restricted`.
+/// The pod whose dry run tests the injector's webhook. Its annotation `dapr.io/enabled: "false"` makes the API server
+/// call the injector, but gives the injector nothing to reject or to count as a failure, whoever the user is. The pod
+/// meets the Pod Security Standard `restricted`.
 fn probe_pod() -> Value {
     let security = json!({
         "runAsNonRoot": true,
@@ -80,13 +83,14 @@ async fn dry_run_pod(cluster: &Cluster) -> Seen<()> {
     dry_run(cluster, &resource_of(Kind::Pod), &probe_pod()).await
 }
 
-/// The requests that each replica of the injector has counted. A counter may be missing until the first request.
+/// The number of admission requests that each replica of the injector has counted. The counter may be missing until the
+/// first request, which counts as 0.
 async fn requests(cluster: &Cluster, pods: &[Pod]) -> Vec<Seen<f64>> {
     let pages = join_all(pods.iter().map(|pod| control_plane::metrics(cluster, pod))).await;
     pages.into_iter().map(|page| Ok(page?.sum(REQUESTS).unwrap_or_default())).collect()
 }
 
-/// Whether a replica counts a request during a dry run.
+/// Makes a dry run of a pod, and returns whether the request counter of any injector replica rose meanwhile.
 async fn is_counted(cluster: &Cluster) -> Seen<bool> {
     let early = cluster.within_part(0.6);
     let mut pods = control_plane::pods(&early, Role::Injector).await?;
@@ -101,12 +105,14 @@ async fn is_counted(cluster: &Cluster) -> Seen<bool> {
     answer.and(grown.into_iter().find(Result::is_err).unwrap_or(Ok(false)))
 }
 
-/// One dry run has all the time, so that it is late only if the webhook makes it wait.
+/// Tests the injector's webhook with two concurrent dry runs. One is wrapped in reads of the injector's request
+/// counters. The other starts at once and gets the whole timeout, so that it times out only if the webhook hangs.
 async fn injection(cluster: &Cluster) -> Probe {
     let (answer, was_counted) = tokio::join!(dry_run_pod(cluster), is_counted(cluster));
     Probe { namespace: cluster.namespace.clone(), answer, was_counted }
 }
 
+/// Tests the conversion webhook with a dry run of a Subscription in the old version `v1alpha1`.
 async fn conversion(cluster: &Cluster) -> Seen<()> {
     let subscription = json!({
         "apiVersion": "dapr.io/v1alpha1",
@@ -119,12 +125,14 @@ async fn conversion(cluster: &Cluster) -> Seen<()> {
         .await
 }
 
-/// `scope`: the namespace of the apps; `None` for all.
+/// Runs the checks of an installed control plane, and judges the health of the apps. `kubernetes` is the API server's
+/// version. `scope` is the namespace of the apps, or `None` for all.
 pub async fn health(cluster: &Cluster, kubernetes: String, scope: Option<&str>, asked: Asked<'_>) -> (Report, Apps) {
     let survey = inventory::survey(cluster, scope).map(Arc::new).boxed().shared();
     let facts = settled_facts(cluster, kubernetes, survey.clone()).boxed().shared();
     let apps = async {
-        // On a busy cluster, the requests to many sidecars must not make the other checks late.
+        // Give the other checks a head start of up to half the time. On a busy cluster, the requests to many sidecars
+        // could otherwise make them time out.
         let _ = cluster.within_part(0.5).in_time(facts.clone().map(Ok)).await;
         health::apps(cluster, &*survey.await, scope, asked).await
     };
@@ -132,6 +140,7 @@ pub async fn health(cluster: &Cluster, kubernetes: String, scope: Option<&str>, 
     (Report::health(&facts).with_apps(&apps, facts.now), apps)
 }
 
+/// Runs the checks of `check --pre`: whether this release can be installed, or can replace the installed one.
 pub async fn readiness(
     cluster: &Cluster,
     kubernetes: String,
@@ -143,13 +152,14 @@ pub async fn readiness(
     Report::readiness(&facts, &prerequisites).with_changes(manifests, &facts)
 }
 
-/// Asks again while a webhook is settling. Only another request shows that it is reached.
+/// Gathers the facts, and retries while a webhook fails whose pod has only just become ready. Only another request can
+/// show that the API server reaches it by now.
 async fn settled_facts(
     cluster: &Cluster,
     kubernetes: String,
     survey: impl Future<Output = Arc<Survey>> + Clone,
 ) -> Facts {
-    // The last attempt ends before the deadline, so that it does not replace known facts by late ones.
+    // Retries stop well before the deadline, so that a last attempt does not replace good answers with timeouts.
     let early = cluster.within_part(0.75);
     let mut latest = facts(cluster, kubernetes.clone(), survey.clone()).await;
     while is_settling(&latest) {
@@ -265,7 +275,8 @@ async fn setup(cluster: &Cluster) -> Seen<Setup> {
         quotas: quotas?,
         ranges: ranges?,
         claims: claims?,
-        // The row `root` reports a ConfigMap that cannot be read, and the differences do not need it.
+        // A read error is ignored here: the check `root` reports it, and the checks for differences from upstream do
+        // not need this ConfigMap.
         trust_bundle: trust_bundle.unwrap_or_default(),
     })
 }

@@ -1,4 +1,5 @@
-//! Requests to the API server, with the user's rights and a deadline.
+//! The connection to the Kubernetes API server. Requests are made with the user's own rights, and are bounded by a
+//! deadline. This module also finds the control plane's namespace, and reads the logs of pods.
 
 use std::time::Duration;
 
@@ -24,51 +25,57 @@ use crate::failure::{root_cause, unseen};
 use crate::kubeconfig::{configuration, log_in};
 
 pub const DEFAULT_DAPR_NAMESPACE: &str = "dapr-system";
-/// Bytes that are read of the beginning of a log, where a sidecar tells of its start.
+/// Number of bytes read from the beginning of a log, where a sidecar logs its startup.
 const LOG_BEGINNING: usize = 64 << 10;
-/// Lines that are read of the end of a longer log, and their limit in bytes.
+/// Number of lines read from the end of a log that is longer than `LOG_BEGINNING`.
 const LOG_END_LINES: i64 = 200;
+/// Max size of those last lines, in bytes.
 const LOG_END_BYTES: i64 = 1 << 20;
-/// If those lines are a flood of failures, the lines of so long ago tell whether it has lasted for a minute.
+/// If the last lines of a log have failures but span less than this time, lines from this long ago are read too. They
+/// show whether the failure has lasted for a minute.
 const LOG_EARLIER: jiff::SignedDuration = jiff::SignedDuration::from_secs(70);
-/// How the kubelet answers, with the status 200, while it removes a container that has exited.
+/// Texts that the kubelet returns instead of a log, with the status 200, while it removes an exited container.
 const LOG_IS_GONE: [&str; 2] = ["unable to retrieve container logs", "failed to try resolving symlinks"];
 
-/// A kind that has a type.
+/// A Kubernetes kind that has a static Rust type, such as `Pod`.
 pub trait Typed: Resource<DynamicType = ()> + DeserializeOwned {}
 
 impl<K: Resource<DynamicType = ()> + DeserializeOwned> Typed for K {}
 
-/// A run of a container.
+/// Which run of a container to read the log of.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Run {
-    /// The current one, or else the one that has ended last.
+    /// The current run, or the most recent one if the container is not running.
     Last,
+    /// The run before the last restart, as with `kubectl logs --previous`.
     Former,
 }
 
+/// A client of the API server with a deadline for its requests.
 #[derive(Clone)]
 pub struct Cluster {
     pub client: Client,
-    /// The address of the API server.
+    /// The URL of the API server without credentials, for messages.
     pub server: String,
-    /// The namespace of the flag or the context.
+    /// The namespace from `--namespace`, or else from the kubeconfig's context.
     pub namespace: String,
     dapr_namespace: Option<String>,
     deadline: Deadline,
-    /// The time for which a list of sidecars begins to ask further ones; `None` if all are asked.
+    /// If set, a listing of sidecars starts no new request after this time, and leaves the remaining sidecars unasked.
+    /// `None` asks all of them.
     pub asking_time: Option<Duration>,
-    /// For how long the verdict watches failing requests, beyond the deadline; `None` for a few seconds within it.
+    /// The value of `--interval`: how long the health check watches sidecars with failing requests, even past the
+    /// deadline. With `None` it watches for a few seconds, within the deadline.
     pub interval: Option<Duration>,
 }
 
 impl Cluster {
-    /// Sends no request yet.
+    /// Builds the client from the kubeconfig and the flags, and starts the deadline. No request is sent yet.
     pub async fn new(flags: &Connection, timeout: Duration) -> Result<Self> {
         let mut config = configuration(flags)?;
-        // A repeated request would turn the reason of a failure into a timeout.
+        // kube's automatic retries would hide the reason of a failure behind a timeout.
         config.default_retry = false;
-        // Without a password.
+        // The URL is shown to the user, so drop any `user:password@` from it.
         let server =
             config.cluster_url.to_string().rsplit('@').next().unwrap_or_default().trim_end_matches('/').to_owned();
         let namespace = flags.namespace.clone().unwrap_or_else(|| config.default_namespace.clone());
@@ -85,12 +92,13 @@ impl Cluster {
         })
     }
 
-    /// The same cluster with a new deadline.
+    /// Returns a copy with a new, independent deadline that is `timeout` from now.
     pub fn within(&self, timeout: Duration) -> Self {
         Self { deadline: self.deadline.with_timeout(timeout), ..self.clone() }
     }
 
-    /// The same for a step after which something remains to be done.
+    /// Returns a copy whose deadline is the fraction `part` of the remaining time. This is for a step that must leave
+    /// time for later ones.
     pub fn within_part(&self, part: f32) -> Self {
         self.within_part_or(part, Duration::ZERO)
     }
@@ -99,21 +107,24 @@ impl Cluster {
         self.deadline.at().saturating_duration_since(Instant::now())
     }
 
-    /// The same, but with no less than `least`, as far as that remains.
+    /// Like `within_part`, but allows at least `least`, or all the remaining time if that is less.
     pub fn within_part_or(&self, part: f32, least: Duration) -> Self {
         let left = self.time_left();
         Self { deadline: self.deadline.part(left.mul_f32(part).max(left.min(least))), ..self.clone() }
     }
 
+    /// Whether the deadline has passed.
     pub fn is_late(&self) -> bool {
         Instant::now() >= self.deadline.at()
     }
 
+    /// Runs `work` until the deadline, after which the result is `Unseen::Late`.
     pub async fn in_time<T>(&self, work: impl Future<Output = Seen<T>>) -> Seen<T> {
         timeout_at(self.deadline.at(), Box::pin(work)).await.unwrap_or(Err(Unseen::Late))
     }
 
-    /// Finds the control plane, and returns the version of Kubernetes. Fails if the API server does not answer.
+    /// Makes the first requests: finds the control plane's namespace, and returns the version of Kubernetes. Fails if
+    /// the API server does not answer.
     pub async fn greet(&mut self) -> Result<String> {
         let version = self.in_time(async { self.client.apiserver_version().await.map_err(|error| unseen(&error)) });
         let (version, namespace) = tokio::join!(version, self.find_control_plane());
@@ -122,7 +133,9 @@ impl Cluster {
         Ok(version.git_version)
     }
 
-    /// Believes only cluster-scoped objects, because a tenant can imitate all others.
+    /// Returns the control plane's namespace: the one that the user gave, or else the one that the injector's webhook
+    /// or sentry's ClusterRoleBinding names. Only cluster-scoped objects are trusted, because a tenant can imitate
+    /// namespaced ones.
     async fn find_control_plane(&self) -> Option<String> {
         if self.dapr_namespace.is_some() {
             return self.dapr_namespace.clone();
@@ -135,13 +148,15 @@ impl Cluster {
         crate::connection::name(&named).ok()
     }
 
-    /// Both charts have this object.
+    /// The namespace that the injector's MutatingWebhookConfiguration points to. Both upstream's chart and this
+    /// project's create that object.
     async fn namespace_of_injector(&self) -> Option<String> {
         let injector = self.objects::<MutatingWebhookConfiguration>(None).get(Role::Injector.workload()).await.ok()?;
         Some(injector.webhooks?.into_iter().next()?.client_config.service?.namespace)
     }
 
-    /// They have this one also without the injector.
+    /// The namespace that sentry's ClusterRoleBinding names. Both charts create that object even if the injector is
+    /// disabled.
     async fn namespace_of_sentry(&self) -> Option<String> {
         let binding = self.objects::<ClusterRoleBinding>(None).get(Role::Sentry.workload()).await.ok()?;
         binding.subjects?.into_iter().next()?.namespace
@@ -151,29 +166,29 @@ impl Cluster {
         self.dapr_namespace.as_deref().unwrap_or(DEFAULT_DAPR_NAMESPACE)
     }
 
-    /// The objects of a kind of Kubernetes in a namespace. `None`: in all, or the kind has no namespaces.
+    /// The objects of the kind `K` in a namespace. Pass `None` for all namespaces, or for a cluster-scoped kind.
     pub fn objects<K: Typed>(&self, namespace: Option<&str>) -> Collection<K> {
         Collection::new(self.client.clone(), self.deadline.clone(), &ApiResource::erase::<K>(&()), namespace)
     }
 
-    /// Those in the namespace of the control plane.
+    /// The objects of the kind `K` in the control plane's namespace.
     pub fn own_objects<K: Typed>(&self) -> Collection<K> {
         self.objects(Some(self.dapr_namespace()))
     }
 
-    /// The same as JSON, for Dapr's kinds and for the rules.
+    /// Like `objects`, but reads the objects as untyped JSON. This is for Dapr's kinds, and for the rules of `analyze`.
     pub fn json_objects(&self, resource: &ApiResource, namespace: Option<&str>) -> Collection<Value> {
         Collection::new(self.client.clone(), self.deadline.clone(), resource, namespace)
     }
 
-    /// The pods that use Dapr, by namespace and app.
+    /// Lists the pods that have a sidecar or ask for one, sorted by namespace, app ID and name.
     pub async fn app_pods(&self, namespace: Option<&str>) -> Seen<Vec<Pod>> {
         let mut pods = self.objects::<k8s::Pod>(namespace).mentioning_dapr().list(|pod| Pod::of_app(&pod)).await?;
         pods.sort_by(|a, b| (&a.namespace, &a.app_id, &a.name).cmp(&(&b.namespace, &b.app_id, &b.name)));
         Ok(pods)
     }
 
-    /// A limit may cut a log within a character.
+    /// Reads a part of a pod's log. It is decoded lossily, because a byte limit may cut it within a UTF-8 character.
     async fn read_log(&self, pod: &Pod, part: &LogParams) -> Seen<String> {
         let pods = Api::<k8s::Pod>::namespaced(self.client.clone(), &pod.namespace);
         let read = async {
@@ -185,7 +200,8 @@ impl Cluster {
         self.in_time(read).await
     }
 
-    /// The log of the pod's container of Dapr: all of a short one, and otherwise its beginning and its end.
+    /// Reads the log of the pod's Dapr container, which is the sidecar or a control plane service. A short log is read
+    /// completely. Of a long one, only the beginning and the end are read.
     pub async fn log(&self, pod: &Pod, run: Run) -> Seen<Log> {
         let container = Some(pod.container.as_ref().ok_or(Unseen::Absent)?.name.clone());
         let all = LogParams { container, previous: run == Run::Former, timestamps: true, ..LogParams::default() };
@@ -205,7 +221,8 @@ impl Cluster {
         Ok(log)
     }
 
-    /// Adds to the trouble of a pod what its container of Dapr said before it exited, if the user may read logs.
+    /// If the pod's Dapr container has exited, appends the log line that explains the exit to `pod.trouble`. Does
+    /// nothing if the log cannot be read.
     pub async fn explain_exit(&self, pod: &mut Pod) {
         let Some(container) = pod.container.as_ref().filter(|container| container.has_exited) else { return };
         let log = self.log(pod, if container.is_running { Run::Former } else { Run::Last }).await.unwrap_or_default();

@@ -1,7 +1,8 @@
-//! The objects of one kind in the API server, and the requests for them.
+//! Requests to the API server for the objects of one kind: get, paged list, create, dry run, replace and patch.
 //!
-//! A kind of Kubernetes is read as its type. An object is read as JSON only if the rules judge it, or if it must be
-//! kept or compared as it is. kube's `Api` is not used, because one odd object would fail its whole list.
+//! Built-in kinds are parsed into their Rust types. An object is read as plain JSON only if the rules of `analyze`
+//! check it, or if it must be saved or compared unchanged. kube's `Api` is not used, because one object that cannot be
+//! parsed would fail its whole list.
 
 use std::marker::PhantomData;
 
@@ -19,18 +20,18 @@ use crate::core::facts::seen::{Seen, Unseen};
 use crate::deadline::Deadline;
 use crate::failure::unseen;
 
-/// Objects in one answer to a list.
+/// Number of objects per page of a list.
 const PAGE: u32 = 500;
 
 type Built = Result<http::Request<Vec<u8>>, kube::core::request::Error>;
 
-/// The objects in one namespace or in all. No request for them outlasts the deadline.
+/// The objects of one kind, in one namespace or in all. Every request for them times out at the deadline.
 pub struct Collection<K> {
     client: Client,
     deadline: Deadline,
     requests: Request,
     selection: ListParams,
-    /// Judges the JSON of a listed object before it is parsed.
+    /// A cheap filter on the raw JSON of each listed object. Objects that it rejects are not parsed.
     is_wanted: fn(&str) -> bool,
     kind: PhantomData<fn() -> K>,
 }
@@ -41,13 +42,13 @@ struct Page {
     items: Option<Vec<Box<RawValue>>>,
 }
 
-/// A kind that the rules know, in the version in which they read it.
+/// The API resource for a kind that the rules of `analyze` know, in the API version that they expect.
 pub fn resource_of(kind: rules::Kind) -> ApiResource {
     let (group, version) = kind.api_version().split_once('/').unwrap_or(("", kind.api_version()));
     ApiResource::from_gvk_with_plural(&GroupVersionKind::gvk(group, version, kind.name()), kind.plural())
 }
 
-/// For a part of a URL.
+/// Percent-encodes text for use as a path segment or a query value of a URL.
 pub fn escaped(text: &str) -> String {
     let byte = |byte: u8| {
         if byte.is_ascii_alphanumeric() || byte == b'-' { char::from(byte).to_string() } else { format!("%{byte:02X}") }
@@ -65,7 +66,7 @@ impl<K: DeserializeOwned> Collection<K> {
         Self { client, deadline, requests, selection: ListParams::default(), is_wanted: |_| true, kind: PhantomData }
     }
 
-    /// The same objects as JSON.
+    /// Returns the same collection, but with its objects read as untyped JSON.
     pub fn json(self) -> Collection<Value> {
         let Self { client, deadline, requests, selection, is_wanted, kind: _ } = self;
         Collection { client, deadline, requests, selection, is_wanted, kind: PhantomData }
@@ -81,18 +82,19 @@ impl<K: DeserializeOwned> Collection<K> {
         Self { selection: self.selection.fields(selector), ..self }
     }
 
-    /// Lists only the objects that have the word anywhere, which most pods of a large cluster do not. No selector finds
-    /// the pods that lack their sidecar, or have a hand-written one.
+    /// Lists only the objects whose JSON contains the word "dapr", which saves parsing most pods of a large cluster. A
+    /// label selector cannot do this: it would miss pods that lack their sidecar or have a hand-written one.
     pub fn mentioning_dapr(self) -> Self {
         Self { is_wanted: |json| ["dapr", "Dapr", "DAPR"].iter().any(|word| json.contains(word)), ..self }
     }
 
     pub async fn get(self, name: &str) -> Seen<K> {
-        // The name may be a tenant's text.
+        // The name is escaped because it may come from text that a tenant controls.
         self.object(self.requests.get(&escaped(name), &GetParams::default())).await
     }
 
-    /// Lists in pages, and keeps only what `keep` makes of each object. Leaves out those that cannot be read.
+    /// Lists all objects page by page, and collects the results for which `keep` returns `Some`. Objects that cannot be
+    /// parsed are skipped. Each further page renews the deadline.
     pub async fn list<T>(self, keep: impl Fn(K) -> Option<T>) -> Seen<Vec<T>> {
         let (mut kept, mut selection) = (Vec::new(), self.selection.clone().limit(PAGE));
         loop {
@@ -106,17 +108,17 @@ impl<K: DeserializeOwned> Collection<K> {
         }
     }
 
-    /// Succeeds if the objects can be listed. Asks for one.
+    /// Tests whether the user can list these objects, by requesting a single one.
     pub async fn try_listing(self) -> Seen<()> {
         self.send(self.requests.list(&self.selection.clone().limit(1))).await.map(drop)
     }
 
-    /// Returns the object that the API server has made of it.
+    /// Creates the object, and returns it as the API server has stored it.
     pub async fn create(self, object: &impl Serialize) -> Seen<K> {
         self.object(self.requests.create(&PostParams::default(), encoded(object)?)).await
     }
 
-    /// Has the API server and its webhooks admit the object, and stores nothing.
+    /// Creates the object in a dry run: the API server validates it and calls its webhooks, but stores nothing.
     pub async fn dry_run(self, object: &impl Serialize) -> Seen<()> {
         let dry_run = PostParams { dry_run: true, ..PostParams::default() };
         self.send(self.requests.create(&dry_run, encoded(object)?)).await.map(drop)
@@ -137,7 +139,7 @@ impl<K: DeserializeOwned> Collection<K> {
         self.merge_as(None, name, patch).await
     }
 
-    /// The same in the name of a field manager.
+    /// Applies a JSON merge patch, with `manager` as the field manager.
     pub async fn merge_as(self, manager: Option<&str>, name: &str, patch: &impl Serialize) -> Seen<()> {
         let params = PatchParams { field_manager: manager.map(Into::into), ..PatchParams::default() };
         self.send(self.requests.patch(&escaped(name), &params, &Patch::Merge(patch))).await.map(drop)

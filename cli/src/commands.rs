@@ -1,4 +1,5 @@
-//! Runs a command, and prints its result.
+//! Dispatches the parsed command line: connects to the cluster if the subcommand needs that, runs it, and prints its
+//! result as text, JSON or YAML.
 
 use std::io::{self, IsTerminal as _, Write as _};
 use std::time::Duration;
@@ -64,25 +65,27 @@ fn watching(mut cluster: Cluster, Watch { interval }: Watch) -> Cluster {
     cluster
 }
 
-/// The namespace of a list; `None` for all.
+/// The namespace that a listing command reads; `None` with `--all-namespaces`.
 fn scope<'a>(flags: &Connection, cluster: &'a Cluster) -> Option<&'a str> {
     (!flags.all_namespaces).then_some(&cluster.namespace)
 }
 
-/// An empty answer often means that the user's apps are in another namespace than that of the context.
+/// For an empty result, prints a hint about `--all-namespaces`. Often the user's apps are just in another namespace
+/// than that of the context.
 fn explain_emptiness(flags: &Connection, cluster: &Cluster, is_empty: bool) {
     if let Some(namespace) = scope(flags, cluster).filter(|_| is_empty) {
         eprintln!("note: only the namespace {} was read; --all-namespaces reads all", printable(namespace));
     }
 }
 
-/// For a command about one thing.
+/// Connects for a command about a single thing, and rejects `--all-namespaces`. `what` names that thing in the error,
+/// such as "an app".
 async fn connect_to_namespace(flags: &Connection, what: &str) -> Result<Cluster> {
     ensure!(!flags.all_namespaces, "{what} belongs to one namespace: use --namespace instead of --all-namespaces");
     connect(flags).await
 }
 
-/// Returns the exit code. `plugin`: its version.
+/// Runs the command, and returns its exit code. `plugin` is this program's version text, for the command `version`.
 pub async fn run(Args { command, connection: mut flags }: Args, plugin: String) -> Result<u8> {
     match command {
         Command::Check { pre, filename, strict, watch, output } => {
@@ -114,7 +117,8 @@ pub async fn run(Args { command, connection: mut flags }: Args, plugin: String) 
         Command::Restart(args) => Box::pin(restart(&flags, &args)).await,
         Command::Backup { folder, only } => {
             let cluster = connect(&flags).await?;
-            // Dropping the work removes the unfinished folder, which has the CA's key.
+            // On a signal the backup's future is dropped. That removes the unfinished folder, which contains the CA's
+            // private key.
             tokio::select! {
                 biased;
                 Ok(()) = interruption() => Err(anyhow!("interrupted")),
@@ -139,12 +143,13 @@ pub async fn run(Args { command, connection: mut flags }: Args, plugin: String) 
     }
 }
 
-/// Ctrl-C, the end of the terminal, or the signal of `timeout` and of CI systems.
+/// Waits for Ctrl-C, for SIGTERM as `timeout` and CI systems send it, or for SIGHUP when the terminal closes.
 #[cfg(unix)]
 async fn interruption() -> io::Result<()> {
     use tokio::signal::unix::{SignalKind, signal};
     let (mut terminate, mut hangup) = (signal(SignalKind::terminate())?, signal(SignalKind::hangup())?);
-    // `nohup` takes the terminal away, and asks to go on.
+    // SIGHUP is ignored if stderr is not a terminal. That is the case under `nohup`, whose user wants the command to
+    // continue.
     let has_terminal = io::stderr().is_terminal();
     tokio::select! {
         pressed = tokio::signal::ctrl_c() => pressed,
@@ -177,7 +182,7 @@ fn manifests(file: &std::path::Path) -> Result<Manifests> {
     Manifests::new(documents).map_err(|problem| anyhow!("{} {problem}", file.display()))
 }
 
-/// Looks at the apps of all namespaces, unless the flag names one.
+/// Runs `check`, or `check --pre` if `is_pre`. It covers the apps of all namespaces, unless `--namespace` names one.
 async fn check(flags: &Connection, is_pre: bool, manifests: Option<&Manifests>, watch: Watch) -> Result<Report> {
     let mut cluster = Cluster::new(flags, flags.timeout.unwrap_or(CHECK_TIME)).await?;
     let kubernetes = cluster.greet().await?;
@@ -244,7 +249,8 @@ async fn list_sidecars(flags: &Connection, output: Output) -> Result<u8> {
     show(output, &serde_json::json!({ "sidecars": sidecars }), &view(&sidecars))
 }
 
-/// Counts the sidecars of all namespaces, unless the flag names one.
+/// Prints the versions. Without `flags`, only the plugin's version is shown. Sidecars are counted in all namespaces,
+/// unless `--namespace` names one.
 async fn version(flags: Option<&Connection>, plugin: String, output: Output) -> Result<u8> {
     let mut versions = Versions { plugin, kubernetes: None, programs: Vec::new() };
     if let Some(flags) = flags {

@@ -1,5 +1,6 @@
-//! Completion in the shell. kubectl runs the program `kubectl_complete-dapr` with the words after `dapr`, of which the
-//! last is unfinished. It expects one candidate in each line, and then a number with flags for the shell.
+//! Shell completion. kubectl runs the program `kubectl_complete-dapr` with the words after `dapr`, the last of which is
+//! the word being completed. It expects one candidate per line, followed by a line such as `:4` whose number holds
+//! flags for the shell.
 
 use std::time::Duration;
 
@@ -13,7 +14,7 @@ use crate::core::explain::manual::PAGES;
 use crate::inventory;
 
 pub const SCRIPT: &str = "#!/bin/sh\nexec kubectl dapr __complete -- \"$@\"\n";
-/// A key press should not wait longer.
+/// Timeout for requests to the cluster. It is short, because the user is waiting after a key press.
 const TIME: Duration = Duration::from_secs(2);
 
 fn flag<'a>(command: &'a Command, word: &str) -> Option<&'a Arg> {
@@ -24,7 +25,8 @@ fn flag<'a>(command: &'a Command, word: &str) -> Option<&'a Arg> {
     command.get_arguments().find(is_it)
 }
 
-/// The command that the words name, and the flag that waits for its value.
+/// Follows the words typed so far. Returns the subcommand that they select, and the flag whose value comes next, if the
+/// last word is such a flag.
 fn walk<'a>(mut command: &'a Command, words: &[String]) -> (&'a Command, Option<&'a Arg>) {
     let mut waiting = None;
     for word in words {
@@ -36,7 +38,8 @@ fn walk<'a>(mut command: &'a Command, words: &[String]) -> (&'a Command, Option<
     (command, waiting)
 }
 
-/// The names of the namespaces, or the IDs of the apps in one.
+/// Fetches candidates from the cluster that the typed flags select: the app IDs of the namespace if `wants_apps`, and
+/// otherwise the names of all namespaces.
 async fn from_cluster(words: &[String], wants_apps: bool) -> Option<Vec<String>> {
     let words = std::iter::once("kubectl-dapr").chain(words.iter().map(String::as_str));
     let flags =
@@ -76,11 +79,12 @@ pub async fn answer(words: &[String]) -> String {
         }
         None => command.get_subcommands().filter(|one| !one.is_hide_set()).map(|one| one.get_name().into()).collect(),
     };
-    // A shell may evaluate what it completes, and an app ID in an annotation can be any text.
+    // Offer only letters, digits and `-`. A shell may evaluate what it completes, and an app ID in an annotation can be
+    // any text.
     candidates.retain(|one| one.starts_with(last) && one.bytes().all(|c| c.is_ascii_alphanumeric() || c == b'-'));
     candidates.sort();
     candidates.dedup();
     let lines: String = candidates.iter().map(|one| one.clone() + "\n").collect();
-    // 4 keeps the shell from offering files.
+    // The directive `:4` keeps the shell from offering file names, and `:0` allows them.
     lines + if arg.is_some_and(|arg| arg.get_value_hint() == ValueHint::AnyPath) { ":0\n" } else { ":4\n" }
 }

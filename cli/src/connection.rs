@@ -1,12 +1,13 @@
-//! The flags that say which cluster a command asks, and for how long.
+//! The global flags, which select the cluster, the credentials and the namespaces, and set the timeout.
 
 use std::path::PathBuf;
 use std::time::Duration;
 
 use jiff::SignedDuration;
 
-/// Leaves a second of five for the start and the output.
+/// Default timeout of `check`. The command should finish within five seconds, which leaves one for startup and output.
 pub const CHECK_TIME: Duration = Duration::from_secs(4);
+/// Default timeout of all other commands.
 pub const TIME: Duration = Duration::from_secs(30);
 
 #[derive(clap::Args)]
@@ -67,13 +68,14 @@ pub struct Connection {
     pub timeout: Option<Duration>,
 }
 
-/// The name of a namespace, which becomes a part of paths.
+/// Validates the name of a namespace. That matters because the name is inserted into URL paths.
 pub fn name(text: &str) -> Result<String, &'static str> {
     let is_valid =
         (1..=63).contains(&text.len()) && text.bytes().all(|c| matches!(c, b'a'..=b'z' | b'0'..=b'9' | b'-'));
     if is_valid { Ok(text.into()) } else { Err("allowed are 1 to 63 lower-case letters, digits and `-`") }
 }
 
+/// Parses a time such as `30s` or `2m`. A bare number means seconds, and 0 means 24 hours.
 pub(crate) fn duration(text: &str) -> Result<Duration, &'static str> {
     let parsed = text.parse::<SignedDuration>().or_else(|_| format!("{text}s").parse()).ok();
     if parsed.is_some_and(|time| time.is_zero()) {

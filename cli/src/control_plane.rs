@@ -1,4 +1,5 @@
-//! Reads the state of the control plane.
+//! Reads the state of the control plane: the workloads, pods, metrics and Raft status of its services, and the
+//! certificates of its certificate authority.
 
 use futures::future::{join_all, try_join_all};
 use k8s_openapi::api::apps::v1::{Deployment, StatefulSet};
@@ -16,10 +17,11 @@ use crate::core::facts::seen::{Seen, Unseen, optional};
 use crate::core::facts::service::{Service, ServicePod};
 use crate::forward::Port;
 
-/// The annotation in which the hooks of an upgrade keep the update strategy of a StatefulSet.
+/// The annotation in which the upgrade hooks save a StatefulSet's update strategy. While it is present, the hooks keep
+/// Kubernetes from replacing the pods.
 const HELD: &str = "dapr.io/update-strategy";
 
-/// The ready ones come first.
+/// Lists the pods of one control plane service, the ready ones first.
 pub async fn pods(cluster: &Cluster, role: Role) -> Seen<Vec<Pod>> {
     let labelled = cluster.own_objects().with_labels(&format!("app={}", role.workload()));
     let mut pods = labelled.list(|pod| Pod::read(&pod)).await?;
@@ -43,7 +45,8 @@ async fn replica(cluster: &Cluster, role: Role, mut pod: Pod) -> ServicePod {
     ServicePod { pod, metrics, raft }
 }
 
-/// The metadata of the service's workload, the replicas that it asks for, and the templates of its claims.
+/// Reads the service's Deployment or StatefulSet. Returns its metadata, its desired replica count, and its volume claim
+/// templates.
 async fn workload(cluster: &Cluster, role: Role) -> Seen<(ObjectMeta, Option<i32>, Vec<PersistentVolumeClaim>)> {
     if role.has_raft() {
         let StatefulSet { metadata, spec, .. } = cluster.own_objects().get(role.workload()).await?;
@@ -80,7 +83,8 @@ pub async fn published(cluster: &Cluster) -> Seen<ConfigMap> {
     cluster.own_objects().get(SECRET).await
 }
 
-/// Only the certificates are kept of the Secret.
+/// Reads the issuer's certificate chain from the Secret `dapr-trust-bundle`. The private keys in that Secret are
+/// discarded.
 pub async fn issuer_chain(cluster: &Cluster) -> Seen<Vec<Certificate>> {
     let secret = cluster.own_objects().get(SECRET).await?;
     certificate::issuer_chain(&secret).ok_or_else(|| Unseen::Failed("the Secret has no key issuer.crt".into()))

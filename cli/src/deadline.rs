@@ -1,37 +1,39 @@
-//! The time that a command has for its requests.
+//! The deadline for a command's requests. Unless the user has fixed it with `--timeout`, it is renewed with each page
+//! of a long list, because no default timeout fits clusters of all sizes.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// No progress moves a deadline by more.
+/// The most by which renewals can extend a deadline in total.
 const MAX_EXTENSION: Duration = Duration::from_mins(10);
 
-/// Clones share the time.
+/// A deadline that can be renewed. Clones share it, so renewing one clone renews all.
 #[derive(Clone)]
 pub struct Deadline {
     at: Arc<Mutex<Instant>>,
     timeout: Duration,
-    /// How far it can move. `None` if it is fixed.
+    /// The latest time to which renewals can move the deadline. `None` if the deadline is fixed.
     latest: Option<Instant>,
-    /// The one of which this is a part.
+    /// The parent deadline, if this one was made by `part`.
     whole: Option<Box<Self>>,
 }
 
 impl Deadline {
-    /// Unless it `is_fixed`, the timeout begins anew with each page of a long list. No default fits clusters of all sizes.
+    /// Starts a deadline that is `timeout` from now. With `is_fixed`, `renew` does not move it.
     pub fn new(timeout: Duration, is_fixed: bool) -> Self {
         let at = Instant::now() + timeout;
         Self { at: Arc::new(Mutex::new(at)), timeout, latest: (!is_fixed).then_some(at + MAX_EXTENSION), whole: None }
     }
 
-    /// Another one of the same kind.
+    /// Starts an independent deadline that is `timeout` from now. It is fixed if this one is.
     pub fn with_timeout(&self, timeout: Duration) -> Self {
         Self::new(timeout, self.latest.is_none())
     }
 
-    /// The same for a first step. Its progress moves this one too, so that time remains for the next step.
+    /// Starts a child deadline for one step of a command. Renewing the child also renews this deadline, so that time
+    /// remains for the next step.
     pub fn part(&self, timeout: Duration) -> Self {
         Self { whole: Some(Box::new(self.clone())), ..self.with_timeout(timeout) }
     }
@@ -40,6 +42,7 @@ impl Deadline {
         *self.at.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Restarts the timeout from now, unless the deadline is fixed. The parent deadline is renewed too.
     pub fn renew(&self) {
         if let Some(whole) = &self.whole {
             whole.renew();

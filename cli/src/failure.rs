@@ -1,14 +1,15 @@
-//! Says in a few words why a request has failed.
+//! Turns the errors of kube and other libraries into short messages that say why a request has failed.
 
 use crate::core::facts::seen::Unseen;
 use crate::core::output::mask::quote;
 use crate::kubeconfig::login_problem;
 
-/// Kubernetes' own roles know nothing of Dapr's resources.
+/// A hint for users who may not list Dapr's resources. Kubernetes' built-in roles do not cover them by default.
 const ADDING_THE_RIGHT: &str =
     " (the Helm value dapr_rbac.aggregateToEdit=true adds this right to the roles edit and admin)";
 
-/// The innermost cause, which the libraries wrap in texts about themselves.
+/// The message of the innermost error in a chain, without the wrappers that libraries add. For a failure of the
+/// kubeconfig's credential command, it is a description that hides that command's credentials.
 pub fn root_cause(error: &(dyn std::error::Error + 'static)) -> String {
     let causes = || std::iter::successors(Some(error), |error| error.source());
     match causes().find_map(|cause| login_problem(cause.downcast_ref()?)) {
@@ -17,6 +18,7 @@ pub fn root_cause(error: &(dyn std::error::Error + 'static)) -> String {
     }
 }
 
+/// Classifies a failed request to the API server as not found, forbidden, or another failure.
 pub fn unseen(error: &kube::Error) -> Unseen {
     let status = match error {
         kube::Error::Api(status) => status,

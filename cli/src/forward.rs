@@ -1,4 +1,5 @@
-//! Connections to ports of pods, through the API server. They need the right to forward ports, and open no local port.
+//! HTTP, gRPC and TLS connections to the ports of pods, tunnelled through the API server's port forwarding. They need
+//! the permission `pods/portforward`, and open no local port.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -21,9 +22,9 @@ use crate::core::facts::pod::Pod;
 use crate::core::facts::seen::{Seen, Unseen};
 use crate::failure::root_cause;
 
-/// Size limit of a page of a pod.
+/// Max size in bytes of an HTTP response body from a pod.
 const PAGE_BYTES: usize = 64 << 20;
-/// Interval and time limit of HTTP/2 PINGs, which end a long transfer if the pod is gone.
+/// Interval and timeout of HTTP/2 keepalive PINGs. They abort a long transfer if the pod is gone.
 const PING: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy)]
@@ -55,7 +56,8 @@ impl Port<'_> {
         }
     }
 
-    /// The page, also with the status 503, with which `/readyz` tells why.
+    /// Sends a GET request, and returns the response body. The status 503 is accepted like 200, because `/readyz` uses
+    /// it with a body that explains why the pod is not ready.
     pub async fn get(self, cluster: &Cluster, path: &str) -> Seen<String> {
         let ask = async {
             let stream = TokioIo::new(self.open(cluster).await?);
@@ -67,7 +69,7 @@ impl Port<'_> {
                 let status = response.status();
                 Ok((status, Limited::new(response.into_body(), PAGE_BYTES).collect().await?.to_bytes()))
             };
-            // The connection ends when the exchange has dropped its sender.
+            // The connection's future completes once the exchange has dropped `sender`, so the join does not hang.
             let (answer, _): (Result<_, tower::BoxError>, _) = tokio::join!(exchange, connection);
             match answer.map_err(|error| self.failure(error.as_ref()))? {
                 (StatusCode::OK | StatusCode::SERVICE_UNAVAILABLE, body) => Ok(String::from_utf8_lossy(&body).into()),
@@ -82,7 +84,8 @@ impl Port<'_> {
         serde_json::from_str(&page).map_err(|error| Unseen::Failed(format!("{path} cannot be read: {error}")))
     }
 
-    /// One connection for gRPC without TLS. Only opening it has the deadline.
+    /// Opens a plaintext gRPC channel over a single connection, which does not reconnect. The deadline applies only to
+    /// opening it, not to later calls.
     pub async fn channel(self, cluster: &Cluster) -> Seen<Channel> {
         let connect = async {
             let mut stream = Some(TokioIo::new(self.open(cluster).await?));
@@ -94,7 +97,8 @@ impl Port<'_> {
         cluster.in_time(connect).await
     }
 
-    /// The certificate that the server shows. The handshake is ended there, so nothing is trusted or sent.
+    /// Fetches the TLS certificate that the server presents. The handshake is aborted as soon as the certificate
+    /// arrives, so the server is never trusted and gets no data.
     pub async fn certificate(self, cluster: &Cluster) -> Seen<Certificate> {
         let shown = Arc::new(Shown::default());
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
@@ -109,7 +113,7 @@ impl Port<'_> {
     }
 }
 
-/// Keeps the server's certificate, and refuses it.
+/// A certificate verifier that records the server's certificate and then rejects it, which aborts the handshake.
 #[derive(Debug, Default)]
 struct Shown(OnceLock<Option<Certificate>>);
 

@@ -1,4 +1,5 @@
-//! Gathers the evidence for the verdict about apps. It only reads, and asks no workflow store.
+//! Gathers the evidence from which `core::health` judges the health of apps: each sidecar's metadata, log and metrics,
+//! plus Events, Services and jobs. It changes nothing, and never queries a workflow's state store.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -20,22 +21,22 @@ use crate::core::jobs::Jobs;
 use crate::forward::Port;
 use crate::{control_plane, jobs, surroundings, traffic};
 
-/// Pods that are asked at a time.
+/// Max number of pods that are queried concurrently.
 const CONCURRENT: usize = 32;
-/// Jobs that are read, and as many reminders. Upstream's scheduler sends each with its data.
+/// Max number of jobs that are read, and separately of reminders. Upstream's scheduler sends each with its payload.
 const JOBS: u32 = 2_000;
-/// The part of the time that one pod may take, so that a dead node leaves time for the others.
+/// The fraction of the remaining time that one pod may take, so that a dead node leaves time for the others.
 const TIME_SHARE: f32 = 0.3;
-/// Forwarding a port can take that long on a busy node.
+/// The minimum timeout for one pod, as far as the deadline allows. Forwarding a port can take this long on a busy node.
 const LEAST: Duration = Duration::from_secs(4);
 
-/// Which sidecars to ask.
+/// Which sidecars are queried for the health of apps.
 #[derive(Clone, Copy)]
 pub enum Asked<'a> {
     All,
-    /// As many as get their turn within this time.
+    /// All sidecars, except that no new request starts after this time.
     For(Duration),
-    /// Those that matter for this app. The verdict holds for no other.
+    /// Only the sidecars that matter for the app with this ID. The resulting health of other apps is not reliable.
     About(&'a str),
 }
 
@@ -58,8 +59,10 @@ async fn ask(cluster: &Cluster, pod: &Pod) -> Answers {
     Answers { reported, log, former_log, counters }
 }
 
-/// None is asked after the deadline of `turns`. If time runs out,
-/// the pods that are not ready and one pod of each app have come first.
+/// Queries the sidecars of the apps whose ID passes `is_wanted`, and returns the answers by "namespace/pod".
+///
+/// `turns` only supplies a second deadline, after which no new request starts. In case time runs out, one pod of every
+/// app is queried before a second pod of any, and within an app the pods that are not ready come first.
 async fn ask_all(
     cluster: &Cluster,
     turns: &Cluster,
@@ -82,8 +85,9 @@ async fn ask_in_time(cluster: &Cluster, turns: &Cluster, pod: &Pod) -> Option<(S
     if cluster.is_late() || turns.is_late() { None } else { Some((pod.path(), Box::pin(ask(cluster, pod)).await)) }
 }
 
-/// The same for one app. The others are asked only if they may host one of its actor types, call it in vain, or
-/// explain its failures.
+/// Queries the sidecars of one app. The sidecars of other apps are queried too if they can affect its health: if it has
+/// actor types that they may also host, if it has no app port so that their calls to it would fail, or if it has had
+/// failures that they may explain.
 async fn ask_about(cluster: &Cluster, survey: &Survey, app_id: &str) -> HashMap<String, Answers> {
     let mut answers = ask_all(cluster, cluster, survey, |other| other == app_id).await;
     let reports = answers.values().filter_map(|answers| answers.reported.as_ref().ok());
@@ -96,6 +100,7 @@ async fn ask_about(cluster: &Cluster, survey: &Survey, app_id: &str) -> HashMap<
     answers
 }
 
+/// Lists the Services whose names end in `-dapr`, by "namespace/name". Sidecars find each other through them.
 async fn services(cluster: &Cluster, scope: Option<&str>) -> Seen<HashMap<String, k8s::ServiceSpec>> {
     let of_app = |service: k8s::Service| {
         let path = format!("{}/{}", namespace(&service.metadata), name(&service.metadata));
@@ -108,7 +113,8 @@ pub async fn warnings(cluster: &Cluster, scope: Option<&str>) -> Seen<Vec<Event>
     cluster.objects(scope).with_fields("type=Warning").list(|event| Some(Event::read(event))).await
 }
 
-/// The services without a ready replica, and the jobs. An installation without a scheduler has none.
+/// Returns the control plane services that have no ready replica, and the jobs in `scope`. Without a scheduler, the
+/// list of jobs is empty.
 async fn control_plane(cluster: &Cluster, scope: Option<&str>) -> (Vec<Role>, Seen<Jobs>) {
     let pods = Role::ALL.map(async |role| Some((role, control_plane::pods(cluster, role).await.ok()?)));
     let pods: Vec<_> = join_all(pods).await.into_iter().flatten().collect();
@@ -119,7 +125,7 @@ async fn control_plane(cluster: &Cluster, scope: Option<&str>) -> (Vec<Role>, Se
     (stopped, jobs::read(cluster, &crate::core::jobs::in_namespace(scope), JOBS).await)
 }
 
-/// `scope`: the namespace of the survey.
+/// Gathers all evidence concurrently. `scope` is the namespace that `survey` covers, or `None` for all.
 async fn evidence(cluster: &Cluster, survey: &Survey, scope: Option<&str>, asked: Asked<'_>) -> Evidence {
     let answers = async {
         let mut answers = match asked {

@@ -1,4 +1,5 @@
-//! Reads the objects of the cluster for the rules.
+//! Reads the cluster's objects into an `Inventory`, the input of the rules of `analyze`. A kind that cannot be read is
+//! reported as a `Gap` instead of failing the command.
 
 use futures::StreamExt as _;
 use futures::future::join_all;
@@ -10,10 +11,11 @@ use crate::collection::resource_of;
 use crate::core::facts::resource::{Gap, Resource, Survey};
 use crate::core::facts::seen::{Seen, Unseen};
 
-/// Secrets that are asked for at a time.
+/// Max number of Secrets that are fetched concurrently.
 const CONCURRENT: usize = 16;
 
-/// Items of lists lack their kind. `managedFields` is large, and read only of Dapr's resources.
+/// Converts the API server's JSON into an object for the rules. It adds `apiVersion` and `kind`, which the items of a
+/// list lack. It drops the large `managedFields`, except in Dapr's resources, where the rules read it.
 fn object(kind: Kind, mut json: Value) -> Option<Object> {
     json.get_mut("metadata")?.as_object_mut()?.retain(|field, _| field != "managedFields" || kind.is_dapr());
     json["apiVersion"] = kind.api_version().into();
@@ -25,7 +27,7 @@ async fn list(cluster: &Cluster, kind: Kind, namespace: Option<&str>) -> Seen<Ve
     let all = cluster.json_objects(&resource_of(kind), namespace);
     let wanted = if kind == Kind::Pod { all.mentioning_dapr() } else { all };
     match wanted.list(|json| object(kind, json)).await {
-        // Without its CRD a kind has no objects.
+        // A 404 means that the CRD is not installed, so there are no objects of this kind.
         Err(Unseen::Absent) => Ok(Vec::new()),
         listed => listed,
     }
@@ -62,7 +64,8 @@ async fn add_namespace(cluster: &Cluster, inventory: &mut Inventory, namespace: 
     gaps
 }
 
-/// Only the names of their keys are kept.
+/// Fetches the Secrets that the inventory's objects refer to. Only the names of their keys are kept, not the values.
+/// Returns a gap if a Secret could not be read.
 async fn add_secrets(cluster: &Cluster, inventory: &mut Inventory) -> Option<Gap> {
     let ask = |(namespace, name): (String, String)| async move {
         let found = get(cluster, Kind::Secret, Some(&namespace), &name).await;
@@ -81,7 +84,8 @@ async fn add_secrets(cluster: &Cluster, inventory: &mut Inventory) -> Option<Gap
     gap
 }
 
-/// Adds the objects of these namespaces; `None` stands for all. Returns what could not be read.
+/// Adds the objects of these namespaces to the inventory, where `None` means all namespaces. Returns the kinds that
+/// could not be read.
 pub async fn read(cluster: &Cluster, inventory: &mut Inventory, namespaces: &[Option<&str>]) -> Vec<Gap> {
     let mut gaps = Vec::new();
     for namespace in namespaces {
@@ -99,6 +103,7 @@ pub async fn components(cluster: &Cluster, namespace: Option<&str>) -> Seen<Vec<
     Ok(list(cluster, Kind::Component, namespace).await?.iter().filter_map(Resource::read).collect())
 }
 
+/// Reads the pods, workloads and Dapr resources of one namespace or all, and runs the rules on them.
 pub async fn survey(cluster: &Cluster, namespace: Option<&str>) -> Survey {
     let mut inventory = Inventory::default();
     let gaps = read(cluster, &mut inventory, &[namespace]).await;

@@ -1,4 +1,8 @@
-//! Reads jobs from the scheduler's port for `dapr scheduler`, which listens on the pod's localhost.
+//! Reads jobs from the scheduler through its etcd client port, the one that the CLI command `dapr scheduler` uses. That
+//! port listens only on the pod's localhost, so it is reached by port forwarding.
+//!
+//! On the same port, this project's scheduler has an inspection API. It reports what the job records lack, such as the
+//! jobs that were given up after their last attempt failed.
 
 use std::collections::BTreeSet;
 
@@ -20,11 +24,11 @@ use crate::core::jobs::{COUNTERS, JOBS, Jobs, Records};
 use crate::failure::root_cause;
 use crate::forward::Port;
 
-/// Jobs with one prefix that are read by default.
+/// Default for the max number of jobs that are read per key prefix.
 pub const LIMIT: u32 = 10_000;
-/// The part of the remaining time that a replica may take beside the one that has sent the jobs.
+/// The fraction of the remaining time for a secondary request, such as inspecting the replicas or reading logs.
 const TIME_SHARE: f32 = 0.3;
-/// Sidecars whose logs are searched for the errors of jobs.
+/// Max number of sidecars whose logs are searched for the errors of jobs that were given up.
 const LOGS: usize = 32;
 
 async fn channel(cluster: &Cluster, pod: &Pod) -> Seen<Channel> {
@@ -32,7 +36,8 @@ async fn channel(cluster: &Cluster, pod: &Pod) -> Seen<Channel> {
     Port { pod, number: container.port("--etcd-client-port", 2379) }.channel(cluster).await
 }
 
-/// A connection to the first replica that can be reached. Each passes requests to the leader.
+/// Connects to the first scheduler replica that can be reached. Any replica will do, because each forwards requests to
+/// the leader.
 pub async fn scheduler(cluster: &Cluster) -> Seen<Channel> {
     first_reached(cluster, &control_plane::pods(cluster, Role::Scheduler).await?).await
 }
@@ -59,19 +64,22 @@ async fn range(client: &mut KvClient<Channel>, prefix: String, limit: u32) -> Se
     let key = prefix.into_bytes();
     let mut range_end = key.clone();
     *range_end.last_mut().expect("it begins with a folder") += 1;
-    // Upstream's scheduler and earlier releases send the payloads anyway.
+    // Payloads are not needed. Upstream's scheduler and earlier releases ignore `without_payloads`, and send them
+    // anyway.
     let request =
         RangeRequest { key, range_end, limit: limit.into(), without_payloads: true, ..RangeRequest::default() };
     client.range(request).await.map(tonic::Response::into_inner).map_err(|status| Unseen::Failed(explained(&status)))
 }
 
-/// Connections to all ready replicas. Upstream's scheduler has nothing to inspect.
+/// Connects to every ready replica of this project's scheduler. Upstream's replicas are left out, because they have no
+/// inspection API.
 async fn inspectors(cluster: &Cluster, pods: &[Pod]) -> Vec<Seen<Channel>> {
     let ready = pods.iter().filter(|pod| pod.is_ready && pod.is_ours);
     join_all(ready.map(|pod| channel(cluster, pod))).await
 }
 
-/// The answers, and why one is missing.
+/// Sends the inspection request to all replicas. Returns the answers, and the reason if any is missing or if there was
+/// no replica to ask.
 async fn inspect(
     cluster: &Cluster,
     replicas: Vec<Seen<Channel>>,
@@ -93,7 +101,8 @@ async fn inspect(
     (answers.into_iter().flatten().collect(), failure)
 }
 
-/// Whether the scheduler makes the sidecars of the namespace use the rendezvous hash. The error says why it is not known.
+/// Asks the scheduler whether the sidecars of the namespace locate actors by rendezvous hashing rather than by the hash
+/// ring. The error says why that is not known.
 pub async fn is_rendezvous(cluster: &Cluster, namespace: &str) -> Result<bool, String> {
     let (brief, request) =
         (cluster.within_part(TIME_SHARE), InspectRequest { prefixes: Vec::new(), namespace: namespace.into() });
@@ -107,7 +116,8 @@ async fn records(cluster: &Cluster, pods: &[Pod], prefixes: &[String], limit: u3
     let ask = async {
         let mut all = Vec::new();
         for prefix in prefixes {
-            // In the other order, a job that ends meanwhile would lack its counter, and seem late.
+            // Read the counters before the jobs. Otherwise a job that finishes between the two reads would appear
+            // without its counter, and seem late.
             let now = jiff::Timestamp::now();
             let counters = range(&mut client, format!("{COUNTERS}{prefix}"), limit).await?.kvs;
             let jobs = range(&mut client, format!("{JOBS}{prefix}"), limit).await?;
@@ -118,19 +128,20 @@ async fn records(cluster: &Cluster, pods: &[Pod], prefixes: &[String], limit: u3
     cluster.in_time(ask).await
 }
 
-/// At most `limit` jobs for each of the beginnings of keys.
+/// Reads at most `limit` jobs for each key prefix, and the jobs that were given up.
 pub async fn read(cluster: &Cluster, prefixes: &[String], limit: u32) -> Seen<Jobs> {
     let pods = control_plane::pods(cluster, Role::Scheduler).await?;
     let brief = cluster.within_part(TIME_SHARE);
     let (records, replicas) =
         tokio::join!(Box::pin(records(cluster, &pods, prefixes, limit)), Box::pin(inspectors(&brief, &pods)));
     let (records, request) = (records?, InspectRequest { prefixes: prefixes.to_vec(), namespace: String::new() });
-    // Afterwards, so that the replicas know every tick that the records count.
+    // Inspect the replicas after reading the records, so that their answers cover every tick that the records count.
     let (inspections, given_up_not_known) = inspect(&cluster.within_part(TIME_SHARE), replicas, &request).await;
     Ok(Jobs { given_up_not_known, ..Jobs::new(&records, &inspections) })
 }
 
-/// Like [`read`], with the errors of the jobs that were given up, as far as the logs of their sidecars still have them.
+/// Like [`read`], but adds the last error to each job that was given up, if the log of one of its app's sidecars still
+/// has it.
 pub async fn read_with_errors(cluster: &Cluster, scope: Option<&str>, prefixes: &[String], limit: u32) -> Seen<Jobs> {
     let mut jobs = read(cluster, prefixes, limit).await?;
     if jobs.given_up.is_empty() {

@@ -1,7 +1,7 @@
-//! Reads the kubeconfig, the proxy and the flags of a connection as kubectl does.
+//! Builds the Kubernetes client from the kubeconfig, the proxy variables and the connection flags, as kubectl does.
 //!
-//! The library's own loader compares `NO_PROXY` with the proxy instead of the API server, and refuses entries that Go
-//! accepts.
+//! kube's own loader is not used. It compares `NO_PROXY` with the proxy's address instead of the API server's, and
+//! rejects entries that Go accepts.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -19,10 +19,11 @@ use tokio::time::timeout;
 use crate::connection::Connection;
 use crate::core::proxy;
 
-/// Requests that may wait to be sent, as in the library's own client.
+/// Capacity of the client's request queue. It is the same as in kube's own client.
 const REQUESTS: usize = 1024;
 
-/// The parser's message goes on with lines of the file, which may have a token or a key.
+/// Describes an error in loading the kubeconfig. Only the first line of a parser error is kept, because the rest quotes
+/// the file, which may contain a token or a key.
 fn kubeconfig_error(error: &KubeconfigError) -> anyhow::Error {
     const CHOOSE: &str = "name a kubeconfig with --kubeconfig or KUBECONFIG";
     match error {
@@ -34,7 +35,8 @@ fn kubeconfig_error(error: &KubeconfigError) -> anyhow::Error {
     }
 }
 
-/// What went wrong with the command for credentials. The library's messages would show its variables and output.
+/// Describes a failure of the kubeconfig's credential command (exec plugin); `None` for other errors. kube's own
+/// messages are avoided, because they would show the command's environment variables and standard output.
 pub fn login_problem(error: &AuthError) -> Option<String> {
     Some(match error {
         AuthError::AuthExecStart(cause) => format!("cannot be started: {}", cause.kind()),
@@ -46,7 +48,7 @@ pub fn login_problem(error: &AuthError) -> Option<String> {
     })
 }
 
-/// `command`: the one that prints the user's credentials.
+/// Describes an error in building the client. `command` is the name of the kubeconfig's credential command.
 fn client_error(error: &kube::Error, command: &str) -> anyhow::Error {
     if let kube::Error::Auth(cause) = error
         && let Some(problem) = login_problem(cause)
@@ -59,7 +61,8 @@ fn client_error(error: &kube::Error, command: &str) -> anyhow::Error {
     }
 }
 
-/// Files of `KUBECONFIG` that do not exist are skipped, unless none does.
+/// Reads the file of `--kubeconfig`, or else merges the files in `KUBECONFIG`, or else reads `~/.kube/config`. Missing
+/// files in `KUBECONFIG` are skipped, but it is an error if all of them are missing.
 fn read(flags: &Connection) -> Result<Kubeconfig, KubeconfigError> {
     if let Some(path) = &flags.kubeconfig {
         return Kubeconfig::read_from(path);
@@ -93,7 +96,7 @@ pub fn configuration(flags: &Connection) -> Result<Config> {
             (!is_chosen).then(Config::incluster).and_then(Result::ok).ok_or_else(|| kubeconfig_error(&error))?
         }
     };
-    // The credentials in the file are not meant for a connection without TLS that a flag asks for.
+    // Do not send the kubeconfig's credentials to a `--server` that has no TLS.
     if flags.server.is_some() && config.cluster_url.scheme_str() != Some("https") {
         config.auth_info = AuthInfo::default();
     }
@@ -139,7 +142,7 @@ fn override_cluster(mut cluster: Cluster, flags: &Connection) -> Cluster {
         cluster.certificate_authority_data = None;
         cluster.insecure_skip_tls_verify = Some(flags.insecure_skip_tls_verify);
     }
-    // The name in the file belongs to the server in the file.
+    // The kubeconfig's `tls-server-name` belongs to its own server, so `--server` discards it.
     if flags.tls_server_name.is_some() || flags.server.is_some() {
         cluster.tls_server_name.clone_from(&flags.tls_server_name);
     }
@@ -165,11 +168,12 @@ fn override_user(user: &mut AuthInfo, flags: &Connection) -> Result<()> {
     Ok(())
 }
 
-/// A file wins over a token in the kubeconfig. The library takes a line break for a part of either.
+/// Removes whitespace around the bearer token, because kube would treat a trailing line break as part of it. A token
+/// file takes precedence over a token written in the kubeconfig.
 fn trim_token(user: &mut AuthInfo) -> Result<()> {
     let written = user.token.take().map(|token| token.expose_secret().to_owned());
     let token = match user.token_file.as_ref().and_then(|path| std::fs::read_to_string(path).ok()) {
-        // The library reads such a file again when it changes.
+        // The file needs no trimming, so leave it to kube, which reads it again when it changes.
         Some(content) if content.trim() == content => return Ok(()),
         content => content.or(written).unwrap_or_default(),
     };
@@ -199,7 +203,7 @@ fn of_cluster(cluster: &Cluster) -> Result<Config> {
     config.tls_server_name = given(&cluster.tls_server_name);
     let proxy = given(&cluster.proxy_url)
         .or_else(|| proxy::of_environment(&config.cluster_url, |name| std::env::var(name).ok()));
-    // It may contain a password.
+    // The error does not quote the proxy's URL, which may contain a password.
     let parse = |proxy: String| {
         proxy::url(&proxy, "http").context("proxy-url or HTTPS_PROXY is no URL such as http://host:3128")
     };
@@ -207,8 +211,8 @@ fn of_cluster(cluster: &Cluster) -> Result<Config> {
     Ok(config)
 }
 
-/// Runs the kubeconfig's command for credentials, if it has one. Only the user's own `limit` applies to that, because
-/// the command may wait for a login in a browser.
+/// Builds the client, which runs the kubeconfig's credential command if there is one. That command may wait for a login
+/// in a browser, so it has no default timeout. Only `limit`, the user's explicit `--timeout`, applies to it.
 pub async fn log_in(config: Config, limit: Option<Duration>) -> Result<Client> {
     let command = config.auth_info.exec.as_ref().and_then(|exec| exec.command.clone());
     let limit = command.as_ref().and(limit).unwrap_or(Duration::MAX);
@@ -219,12 +223,13 @@ pub async fn log_in(config: Config, limit: Option<Duration>) -> Result<Client> {
     client?.map_err(|error| client_error(&error, &command))
 }
 
-/// The library would run a command that has printed a token two more times, to look for a certificate.
+/// Builds the client. If the credential command prints a token, the authentication layer is added by hand. kube would
+/// otherwise run that command two more times, to look for a client certificate.
 fn client(mut config: Config) -> Result<Client, Box<kube::Error>> {
     let token = if config.auth_info.exec.is_some() { config.auth_layer()? } else { None };
     let Some(token) = token else { return Ok(Client::try_from(config)?) };
     config.auth_info.exec = None;
-    // The layer needs a service that it can clone.
+    // The authentication layer needs a service that it can clone, which the buffer provides.
     let shared = tower::buffer::BufferLayer::new(REQUESTS);
     Ok(ClientBuilder::try_from(config)?.with_layer(&shared).with_layer(&token).build())
 }

@@ -1,7 +1,9 @@
-//! `kubectl dapr`: whether Dapr is healthy, what is wrong, and why. `docs/kubectl-dapr.md` is for users.
+//! The kubectl plugin `kubectl dapr`, which reports whether Dapr is healthy, what is wrong, and why. The user manual is
+//! `docs/kubectl-dapr.md`.
 //!
-//! `commands` runs a command. The modules beside it gather facts through `cluster`, `collection` and `forward`;
-//! `core` judges them and describes the result, which the terminal and `ui` render.
+//! `commands` dispatches the subcommands. The modules beside it do the I/O: they gather facts about the cluster through
+//! `cluster`, `collection` and `forward`. `core` evaluates those facts without I/O, and describes the result as tables
+//! and notes, which are printed to the terminal or rendered as web pages by `ui`.
 
 pub mod analyze;
 mod apps;
@@ -34,7 +36,8 @@ use clap::{CommandFactory as _, FromArgMatches as _};
 
 use crate::core::output::exit_code::ERROR;
 
-/// Runs the command of the process's arguments. `commit`: of this build, for `--version`.
+/// Parses the process's arguments, runs the command and returns its exit code. `commit` is the Git commit of this
+/// build, which `--version` shows.
 pub fn run(commit: Option<&str>) -> ExitCode {
     let commit = commit.filter(|commit| !commit.is_empty()).unwrap_or("unknown");
     let version = format!("{} (commit {commit})", env!("CARGO_PKG_VERSION"));
@@ -42,7 +45,7 @@ pub fn run(commit: Option<&str>) -> ExitCode {
     let args = args::Args::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     let outcome = tokio::runtime::Runtime::new().map_err(anyhow::Error::from).and_then(|runtime| {
         let outcome = runtime.block_on(commands::run(args, version));
-        // A look-up of a name may outlast the deadline.
+        // Do not wait for blocking tasks: a DNS lookup may still be running after the deadline.
         runtime.shutdown_background();
         outcome
     });

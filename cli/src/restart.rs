@@ -1,6 +1,7 @@
-//! `restart`: plans which workloads get a new sidecar, and restarts them one at a time.
+//! The command `restart`: finds the workloads whose sidecars are outdated, and restarts them one at a time.
 //!
-//! Nothing is stored. A workload that has been restarted is current, so the next run goes on with the others.
+//! No progress is stored. A restarted workload is no longer outdated, so running the command again continues with the
+//! remaining ones.
 
 mod workloads;
 
@@ -31,19 +32,21 @@ use crate::core::restart::target::{Name, Target};
 use crate::health::Asked;
 use crate::{args, control_plane, health, inventory};
 
-/// Dry runs at a time.
+/// Max number of workloads that are examined concurrently, each with a dry run of a new pod.
 const CONCURRENT: usize = 8;
-/// How often the status of a rollout is read. A watch would not do, because the app's health changes without an event.
+/// How often the status of a rollout is polled. A watch would not be enough, because the app's health changes without a
+/// Kubernetes event.
 const POLL: Duration = Duration::from_secs(1);
-/// How often the app's health is judged while its rollout lasts, which reads its whole namespace.
+/// How often the app's health is evaluated during its rollout. That is rarer than the polling, because it reads the
+/// whole namespace.
 const JUDGE_EVERY: Duration = Duration::from_secs(10);
 
 pub struct Restarts<'a> {
     pub cluster: &'a Cluster,
-    /// The namespace; `None` for all.
+    /// The namespace whose workloads are restarted; `None` for all.
     pub scope: Option<&'a str>,
     pub args: &'a args::Restart,
-    /// For the answers of each step.
+    /// The timeout for the requests of each step.
     pub time: Duration,
 }
 
@@ -52,11 +55,13 @@ fn say(line: &str) {
 }
 
 impl Restarts<'_> {
+    /// The cluster with a fresh deadline for one step.
     fn step(&self) -> Cluster {
         self.cluster.within(self.time)
     }
 
-    /// During the injector's rollout, its replicas give different sidecars. Many users may not read its Deployment.
+    /// Fails if the injector is in the middle of its own rollout, because its replicas would then inject different
+    /// sidecars. The check passes if its Deployment cannot be read, since many users lack that permission.
     async fn ensure_one_injector(&self) -> Result<()> {
         let (namespace, object) = (self.cluster.dapr_namespace().into(), Role::Injector.workload().into());
         let injector =
@@ -78,6 +83,8 @@ impl Restarts<'_> {
         (Facts { published, retired, reloads: Reloads::of(&objects), now: Timestamp::now() }, gaps)
     }
 
+    /// Finds out by a dry run which sidecar the injector would give a new pod of the workload. The error says why a
+    /// restart would not bring a current sidecar.
     async fn given(&self, target: &Target, facts: &Facts) -> Result<Sidecar, String> {
         if let Some(hazard @ Hazard::NotInjected) = target.hazard() {
             return Err(hazard.to_string());
@@ -116,6 +123,7 @@ impl Restarts<'_> {
         Ok(Plan::new(entries.into_iter().flatten().collect(), self.args.limit.unwrap_or(usize::MAX), gaps))
     }
 
+    /// Asks for confirmation unless `--yes` is given, and restarts the workloads in order. Stops at the first failure.
     /// Returns whether all restarts have succeeded.
     pub async fn carry_out(&self, entries: &[&Entry]) -> Result<bool> {
         if !self.args.yes {
@@ -139,7 +147,8 @@ impl Restarts<'_> {
         Ok(true)
     }
 
-    /// Plans again, because the confirmation and the earlier restarts may have taken hours.
+    /// Restarts one workload, and waits for the outcome. It first checks again whether the restart is needed and safe,
+    /// because the confirmation and the earlier restarts may have taken hours.
     async fn restart(&self, planned: &Entry) -> Result<Outcome> {
         let name = &planned.name;
         self.ensure_one_injector().await?;
@@ -172,7 +181,7 @@ impl Restarts<'_> {
         self.follow(planned, rollout).await.with_context(|| format!("cannot follow the restart of the {name}"))
     }
 
-    /// The verdict about the apps of a workload.
+    /// Evaluates the health of the apps that a workload runs.
     async fn health(&self, entry: &Entry) -> Vec<AppHealth> {
         let (cluster, scope) = (self.step(), Some(entry.name.namespace.as_str()));
         let asked = if let [app_id] = entry.app_ids.as_slice() { Asked::About(app_id) } else { Asked::All };
@@ -182,7 +191,8 @@ impl Restarts<'_> {
         apps
     }
 
-    /// A request that fails is repeated for as long as a pod may take.
+    /// Polls the rollout until it has succeeded or failed. Requests that fail are retried until the rollout has made no
+    /// progress for the time of `--wait`.
     async fn follow(&self, entry: &Entry, mut rollout: Rollout) -> Seen<Outcome> {
         let mut judged = Instant::now();
         loop {

@@ -1,4 +1,5 @@
-//! Asks the cluster about the backends of Components, and about the peers that requests have not reached.
+//! Looks up cluster objects that may explain why an app's requests fail: the Services behind the addresses of
+//! Components, other namespaces that have an app or Component which was not found, NetworkPolicies and Ingresses.
 
 use futures::future::join_all;
 use k8s_openapi::api::core::v1::Service;
@@ -26,6 +27,8 @@ pub async fn ask(cluster: &Cluster, scope: Option<&str>, questions: &Questions<'
     }
 }
 
+/// Returns the backend with a reason if its Service does not exist or has no ready endpoint. `None` if it may be
+/// working, or if that cannot be determined.
 async fn dead(cluster: &Cluster, backend: Backend) -> Option<(Backend, &'static str)> {
     let namespace = Some(&*backend.namespace);
     let slices = cluster
@@ -42,6 +45,8 @@ async fn dead(cluster: &Cluster, backend: Backend) -> Option<(Backend, &'static 
     }
 }
 
+/// Returns the name with the namespaces that have a Component of this name, or, unless `is_component`, the Service of
+/// an app with this ID.
 async fn homes(cluster: &Cluster, (name, is_component): (String, bool)) -> (String, Vec<String>) {
     let all = if is_component {
         cluster.json_objects(&resource_of(rules::Kind::Component), None).with_fields(&format!("metadata.name={name}"))

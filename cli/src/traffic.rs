@@ -1,4 +1,4 @@
-//! Scrapes the sidecars for `stat` and the verdict.
+//! Scrapes the Prometheus metrics of sidecars, for the command `stat` and for judging the health of apps.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -13,10 +13,11 @@ use crate::core::facts::seen::{Seen, Unseen};
 use crate::core::health::Answers;
 use crate::core::traffic::{Interval, Reading, Scrape, Traffic};
 
-/// Pods that are asked at a time. A page may have tens of megabytes.
+/// Max number of pods that are scraped concurrently. One response may have tens of megabytes.
 const CONCURRENT: usize = 16;
-/// The verdict waits so long between its scrapes, and at most so often.
+/// The default pause between two scrapes for the health of apps.
 const PAUSE: Duration = Duration::from_secs(2);
+/// Max number of scrapes after the first one, for the health of apps.
 const ROUNDS: usize = 4;
 
 async fn scrape(cluster: &Cluster, pod: &Pod) -> (Seen<Scrape>, Instant) {
@@ -25,17 +26,19 @@ async fn scrape(cluster: &Cluster, pod: &Pod) -> (Seen<Scrape>, Instant) {
     (page.map(|page| Scrape::read(&page)), time)
 }
 
-/// In the order of the pods.
+/// Scrapes all pods. Returns the results in the order of `pods`, each with the time at which it arrived.
 async fn scrape_all(cluster: &Cluster, pods: &[&Pod]) -> Vec<(Seen<Scrape>, Instant)> {
     let scrapes: Vec<_> = pods.iter().map(|pod| scrape(cluster, pod)).collect();
     futures::stream::iter(scrapes).buffered(CONCURRENT).collect().await
 }
 
-/// `timeout`: for each of the two rounds.
+/// Measures the traffic for `stat`, by scraping all pods twice, `interval` apart. `timeout` applies to each of the two
+/// rounds.
 pub async fn measure(cluster: &Cluster, pods: &[&Pod], interval: Duration, timeout: Duration) -> Traffic {
     let first = scrape_all(&cluster.within(timeout), pods).await;
     if first.iter().any(|(scrape, _)| scrape.is_ok()) {
-        // A rate is the difference of two scrapes over this time.
+        // Rates are computed from the difference between the two scrapes. The wait is skipped if no first scrape
+        // succeeded.
         sleep(interval).await;
     }
     let second = scrape_all(&cluster.within(timeout), pods).await;
@@ -47,7 +50,8 @@ pub async fn measure(cluster: &Cluster, pods: &[&Pod], interval: Duration, timeo
     Traffic::new(&intervals.collect::<Vec<_>>())
 }
 
-/// The first scrape for the verdict. `None` if the pod is not ready, or has its metrics off.
+/// Makes the first scrape of a sidecar for judging its app's health. `None` if the pod is not ready, or has its metrics
+/// turned off.
 pub async fn read(cluster: &Cluster, pod: &Pod) -> Option<Seen<Reading>> {
     pod.running().filter(|_| pod.is_ready)?.metrics_port?;
     match control_plane::metrics(cluster, pod).await {
@@ -59,11 +63,14 @@ pub async fn read(cluster: &Cluster, pod: &Pod) -> Option<Seen<Reading>> {
     }
 }
 
-/// Scrapes the suspects again: once after the user's interval, or else briefly, and on while there is doubt and time.
+/// Scrapes `pods` again to see which of their requests fail now, and updates their readings in `answers`.
+///
+/// With `--interval`, it scrapes once after that time. Otherwise it scrapes after a short pause, and repeats up to
+/// `ROUNDS` times in all while time remains and requests that used to succeed have only failed.
 pub async fn watch(cluster: &Cluster, pods: &[&Pod], answers: &mut HashMap<String, Answers>) {
     let (began, timeout) = (Instant::now(), cluster.time_left().max(PAUSE));
     for _ in 0..if pods.is_empty() { 0 } else { ROUNDS } {
-        // Only the difference of two scrapes tells what fails now.
+        // The counters are cumulative, so only the difference between two scrapes shows what fails now.
         sleep(cluster.interval.unwrap_or_else(|| PAUSE.min(cluster.time_left().mul_f32(0.6)))).await;
         let again = if cluster.interval.is_some() { &cluster.within(timeout) } else { cluster };
         for (pod, (scrape, time)) in pods.iter().zip(scrape_all(again, pods).await) {

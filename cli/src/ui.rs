@@ -1,4 +1,5 @@
-//! `ui`: read-only pages on loopback, made with the rights of the user who runs it.
+//! The command `ui`: a web server on 127.0.0.1 with read-only pages about the installation. It reads the cluster with
+//! the credentials of the user who runs it.
 
 mod cell;
 mod html;
@@ -37,8 +38,10 @@ const HEADERS: [(header::HeaderName, &str); 4] = [
     (header::CACHE_CONTROL, "no-store"),
 ];
 
-/// Keeps out the pages of other sites, which DNS can point at loopback, and other users of the machine, who do not
-/// know `base`, the beginning of all paths.
+/// Middleware that controls access, and adds the security headers to every response.
+///
+/// The `Host` header must name loopback, which stops other websites that use DNS rebinding. The path must begin with
+/// the random secret `base`, which keeps out other users of the machine.
 async fn guard(State(base): State<Arc<str>>, request: Request, next: Next) -> Response {
     let host = request.headers().get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
     let name = host.rsplit_once(':').map_or(host, |(name, _)| name);
@@ -58,7 +61,8 @@ fn guarded(pages: Router, base: &str) -> Router {
     Router::new().nest(base, pages).layer(from_fn_with_state(Arc::from(base), guard))
 }
 
-/// Shows all namespaces, unless the flag names one or the user may not list all pods.
+/// Prints the secret URL, and serves the pages until the process ends. They show all namespaces, unless `--namespace`
+/// names one or the user may not list pods cluster-wide.
 pub async fn serve(cluster: Cluster, flags: &Connection, port: u16) -> Result<()> {
     let all_pods = cluster.objects::<Pod>(None).try_listing().await;
     let is_narrow =

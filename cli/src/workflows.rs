@@ -1,5 +1,6 @@
-//! Reads workflows through the sidecars and from the scheduler. Each status makes a sidecar load a whole history from
-//! the app's store, so the reads are limited in number and concurrency.
+//! Reads workflow instances through the sidecars' workflow API, and their pending work from the scheduler's reminders.
+//! Each status request makes a sidecar load the instance's whole history from the app's state store, so the number and
+//! the concurrency of requests are limited.
 
 use std::collections::BTreeSet;
 
@@ -28,32 +29,36 @@ use crate::failure::root_cause;
 use crate::forward::Port;
 use crate::{apps, jobs};
 
-/// Instances of an app whose status is read by default.
+/// Default for the max number of instances per app whose status is read.
 pub const LIMIT: u32 = 2_000;
-/// Unfinished instances of an app whose history is read for a list.
+/// Max number of unfinished instances per app whose history is read for a listing.
 const HISTORIES: usize = 200;
-/// IDs that are listed, in one request: Redis scans all its keys for each page.
+/// Max number of instance IDs that are listed per app. They are fetched in a single request, because Redis scans all
+/// its keys for each page.
 const IDS: u32 = 100_000;
+/// Max number of reminders that are read from the scheduler.
 const REMINDERS: u32 = 50_000;
-/// Apps that are read at a time, and requests to each.
+/// Max number of apps that are read concurrently.
 const APPS: usize = 2;
+/// Max number of requests in flight to one app.
 const REQUESTS: usize = 16;
-/// Sidecars of an app whose logs are read.
+/// Max number of sidecars per app whose logs are read.
 const LOGS: usize = 5;
 const ANSWER_BYTES: usize = 256 << 20;
 
 #[derive(Clone, Copy)]
 pub struct Query<'a> {
-    /// `None` for all namespaces.
+    /// The namespace to read; `None` for all.
     pub scope: Option<&'a str>,
     pub app_id: Option<&'a str>,
-    /// Only this instance, with its whole history.
+    /// If set, only the instance with this ID is read, with its history and payloads.
     pub id: Option<&'a str>,
     pub filter: &'a Filter,
+    /// Max number of instances per app whose status is read.
     pub limit: u32,
 }
 
-/// The workflow API of one sidecar.
+/// A client for the workflow gRPC API of one sidecar.
 struct Hub<'a> {
     cluster: &'a Cluster,
     channel: Channel,
@@ -88,14 +93,15 @@ impl<'a> Hub<'a> {
                 client.unary(request, PathAndQuery::from_static(path), tonic_prost::ProstCodec::default()).await;
             answer.map(tonic::Response::into_inner).map_err(|status| match status.code() {
                 Code::NotFound => Unseen::Absent,
-                // daprd passes a method that it does not know to its proxy.
+                // daprd hands an unknown method to its gRPC proxy, so an old sidecar may answer with an error of the
+                // proxy.
                 _ if status.code() == Code::Unimplemented || status.message().contains("proxy") => {
                     Unseen::Failed("daprd tells this only from 1.17 on".into())
                 }
                 _ => Unseen::Failed(format!("the sidecar answers: {}", quote(status.message()))),
             })
         };
-        // Nothing is sent that nobody waits for.
+        // After the deadline, do not send a request whose answer would be discarded.
         if self.cluster.is_late() { Err(Unseen::Late) } else { self.cluster.in_time(ask).await }
     }
 
@@ -124,11 +130,12 @@ impl<'a> Hub<'a> {
     }
 }
 
+/// Runs the requests with at most `at_a_time` in flight, and returns their results in order.
 async fn limited<T>(requests: Vec<impl Future<Output = T>>, at_a_time: usize) -> Vec<T> {
     futures::stream::iter(requests).buffered(at_a_time).collect().await
 }
 
-/// The workflows of one app.
+/// The workflow instances of one app, while they are being read.
 struct Reading<'a> {
     host: &'a Host,
     query: Query<'a>,
@@ -137,11 +144,13 @@ struct Reading<'a> {
 }
 
 impl Reading<'_> {
+    /// Records that `what` could not be read for this app, and why.
     fn lacks(&mut self, what: &str, reason: &impl ToString) {
         self.not_known.push(format!("{what} of {}/{}: {}", self.host.namespace, self.host.app_id, reason.to_string()));
     }
 
-    /// Those for which the scheduler has work come first, and among them those whose work fails.
+    /// Returns the IDs of the instances in the order in which to read them. Instances with reminders in the scheduler
+    /// come first, those with the most failed attempts at the front. The other IDs in the app's store follow.
     async fn ids(&mut self, hub: Option<&Hub<'_>>) -> Vec<String> {
         let mut ids: Vec<String> = self.host.unfinished().cloned().collect();
         ids.sort_by_cached_key(|id| std::cmp::Reverse(self.host.failed_attempts(id)));
@@ -190,7 +199,8 @@ impl Reading<'_> {
         }
     }
 
-    /// Of the unfinished ones whose work fails, and then of the oldest.
+    /// Reads the histories of up to `HISTORIES` unfinished instances: first those with failing work, and then the
+    /// oldest. In a query for a single ID, the history is read even if the instance has ended.
     async fn read_histories(&mut self, hub: &Hub<'_>) {
         let is_single = self.query.id.is_some();
         self.instances.sort_by_cached_key(|one| (self.host.failed_attempts(&one.id) == 0, one.created));
@@ -225,7 +235,7 @@ async fn read_app<'a>(
         None => Err(Unseen::Failed("no sidecar runs, so only the scheduler tells".into())),
     };
     let hub = hub.inspect_err(|reason| reading.lacks("the store", reason)).ok();
-    // The states leave time for the histories.
+    // Reading the statuses gets only a part of the time, so that some remains for the histories.
     let early = cluster.within_part(0.6);
     reading
         .read_states(
@@ -270,7 +280,8 @@ async fn hosts(cluster: &Cluster, pods: &[Pod], scope: Option<&str>) -> (Hosts, 
     (Hosts::new(&sidecars, jobs.unwrap_or_default().jobs, &configurations.unwrap_or_default()), not_known)
 }
 
-/// Asks the stores of the named app, or else of those with a worker or with work in the scheduler.
+/// Reads the workflow instances that match the query, and explains what each unfinished one waits for. It asks the app
+/// that the query names, or else every app with a workflow worker or with workflow reminders in the scheduler.
 pub async fn read(cluster: &Cluster, query: Query<'_>) -> Result<Workflows> {
     let pods = cluster.app_pods(query.scope).await.context("cannot list the pods")?;
     let (mut hosts, not_known) = Box::pin(hosts(cluster, &pods, query.scope)).await;
@@ -303,7 +314,8 @@ pub async fn read(cluster: &Cluster, query: Query<'_>) -> Result<Workflows> {
     Ok(all)
 }
 
-/// The result has exactly one instance, with its payloads.
+/// Reads the instance with this ID, including its history and payloads. The result has exactly one instance: it is an
+/// error if no app or several apps have that ID.
 pub async fn read_one(cluster: &Cluster, namespace: &str, app_id: Option<&str>, id: &str) -> Result<Workflows> {
     let query = Query { scope: Some(namespace), app_id, id: Some(id), filter: &Filter::default(), limit: 1 };
     let found = read(cluster, query).await?;

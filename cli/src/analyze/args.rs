@@ -55,7 +55,7 @@ pub struct Args {
 }
 
 impl Args {
-    /// Standard input counts as a file.
+    /// Whether the user gave any file or folder to analyze. Standard input (`-`) counts as a file.
     pub fn has_files(&self) -> bool {
         !self.all_paths().is_empty()
     }
@@ -64,7 +64,7 @@ impl Args {
         [&self.paths, &self.filename, &self.self_hosted, &self.kubernetes].into_iter().flatten().collect()
     }
 
-    /// With `--live`, and without files.
+    /// Whether the cluster's objects must be read, which is the case with `--live` or when no files are given.
     pub fn wants_cluster(&self) -> bool {
         self.live || !self.has_files()
     }
@@ -85,7 +85,7 @@ pub(super) enum Threshold {
     Error,
 }
 
-/// Parses the code or reason of a rule.
+/// Parses a value of `--suppress`: a rule's code such as `DAPR1003`, or its name such as `UnknownType`.
 fn rule(code: &str) -> Result<&'static Rule, &'static str> {
     Rule::find(code.trim()).ok_or("no rule has this code; a code looks like DAPR1008")
 }

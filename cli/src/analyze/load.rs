@@ -1,4 +1,5 @@
-//! Turns the user's paths into inventories, and says what was skipped.
+//! Loads the paths given to `analyze` into inventories, the sets of objects on which the rules run. Objects for
+//! Kubernetes share one inventory, and each folder for `dapr run` gets its own. Notes on stderr list the skipped files.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -13,18 +14,20 @@ use super::walk::{self, Found};
 use crate::core::output::words::{count, printable, some};
 use crate::core::repository::Manifest;
 
-/// The objects of the files.
+/// The objects that `analyze` has read from files.
 #[derive(Default)]
 pub struct Loaded {
-    /// Those for Kubernetes, to which the cluster's may be added.
+    /// The objects that are meant for Kubernetes. The caller may add the cluster's objects to them.
     pub inventory: Inventory,
-    /// Those for `dapr run`, by folder. A daprd sees only its own.
+    /// The objects that are meant for `dapr run`, by folder. A self-hosted daprd sees only its own folder, so each is
+    /// analyzed separately.
     pub(super) self_hosted: BTreeMap<PathBuf, Inventory>,
-    /// Whether a file could not be read, or a chart or an overlay not be rendered.
+    /// Whether objects may be missing, because a file could not be read or a chart or overlay could not be rendered.
     pub(super) is_partial: bool,
 }
 
-/// Reads the files. `namespace` applies to objects that name none, and `time` is for all rendering together.
+/// Reads the files that `args` names, and with `--render` renders Helm charts and Kustomize overlays. Objects without a
+/// namespace get `namespace`. `time` is the timeout for all rendering together.
 pub fn read(args: &Args, namespace: &str, time: Duration) -> Result<Loaded, Error> {
     let mut found = walk::find(&args.all_paths(), &args.exclude, namespace)?;
     for (paths, usage) in [(&args.self_hosted, Usage::SelfHosted), (&args.kubernetes, Usage::Applied)] {
@@ -52,13 +55,15 @@ pub fn read(args: &Args, namespace: &str, time: Duration) -> Result<Loaded, Erro
     last.map_or(Ok(()), Err)?;
     found.manifests = manifests;
     loaded.add_manifests(found, &patches, !args.live);
-    // What could not be read may have the missing objects.
+    // `--complete` declares that an object which is not in the files does not exist. That does not hold if some input
+    // could not be read, because the object may be in there.
     for kind in Kind::all().filter(|_| args.complete && !loaded.is_partial) {
         loaded.inventory.mark_listed(kind, None);
     }
     Ok(loaded)
 }
 
+/// Prints a line such as "note: skipped 2 templates: a, b" to stderr, unless `paths` is empty.
 fn note(verb: &str, noun: &str, paths: impl IntoIterator<Item = impl AsRef<Path>>, advice: &str) {
     let names: BTreeSet<String> = paths.into_iter().map(|path| name(path.as_ref())).collect();
     if !names.is_empty() {
@@ -67,7 +72,8 @@ fn note(verb: &str, noun: &str, paths: impl IntoIterator<Item = impl AsRef<Path>
 }
 
 impl Loaded {
-    /// What was rendered replaces the files that it was made of.
+    /// Renders the charts and overlays, and adds the resulting objects. Their source files are removed from `found`, so
+    /// that they are not analyzed as well or reported as skipped.
     fn add_rendered(&mut self, found: &mut Found, values: &[String], namespace: &str, deadline: Instant) {
         let mut take = |shown: &Path, rendered: anyhow::Result<String>| {
             match rendered.and_then(|text| render::objects(shown, &text, namespace)) {
@@ -101,6 +107,8 @@ impl Loaded {
         found.manifests.retain(|file| file.is_named || !is_rendered(&file.path));
     }
 
+    /// Adds each manifest's objects to the inventory for Kubernetes, or to that of its `dapr run` folder. `guesses`
+    /// allows weak hints, such as folder names, to classify a folder as one for `dapr run`.
     fn add_manifests(&mut self, Found { manifests, layout, .. }: Found, patches: &[Manifest], guesses: bool) {
         let usages = layout.usages(&manifests, guesses);
         let files = manifests.iter().zip(&usages).filter(|(_, usage)| **usage == Usage::SelfHosted);
@@ -119,7 +127,8 @@ impl Loaded {
             if usage == Usage::SelfHosted {
                 let inventory = self.self_hosted.entry(file.folder().to_owned()).or_default();
                 for object in file.objects {
-                    // The folder may be applied to a cluster too.
+                    // The folder may also be applied to a cluster, so the rules for Kubernetes must not call this
+                    // object missing.
                     self.inventory.mark_possible(&object);
                     inventory.add(object.with_usage(usage));
                 }

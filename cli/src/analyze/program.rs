@@ -1,4 +1,5 @@
-//! Runs Helm or kubectl within limits of time, output and memory.
+//! Runs Helm or kubectl for `analyze --render`, with limits on time, output size and memory, because the charts and
+//! overlays may be untrusted.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -11,10 +12,12 @@ use tempfile::TempDir;
 use super::files::{self, MAX_MIB};
 
 const MAX_MEMORY_MIB: u64 = 1024;
+/// How often the running program is checked against the limits.
 const POLL: Duration = Duration::from_millis(10);
-/// A template sees no other variable. Version managers and Windows need these to start a program.
+/// The only environment variables that the program inherits, so that a template cannot read any other. Version managers
+/// and Windows need these to start a program.
 const VARIABLES: [&str; 3] = ["PATH", "HOME", "SystemRoot"];
-/// Parts of errors, and what they mean.
+/// Substrings of the program's error output, each with the explanation that is shown instead of that output.
 const FAILURES: [(&str, &str); 6] = [
     ("missing in charts/", "a dependency is missing; run `helm dependency build`"),
     ("execution error at", "a template requires or refuses a value; give it with --values"),
@@ -26,13 +29,13 @@ const FAILURES: [(&str, &str); 6] = [
 
 pub struct Program {
     pub command: Command,
-    /// Such as `helm template`.
+    /// The program and its subcommand for messages, such as `helm template`.
     title: String,
     folder: TempDir,
 }
 
 impl Program {
-    /// It runs in an empty folder, and has no kubeconfig.
+    /// Prepares the command `name subcommand`. It will run in an empty temporary folder, and without a kubeconfig.
     pub fn new(name: &str, subcommand: &str) -> Result<Self> {
         let folder = tempfile::tempdir().context("cannot create a temporary folder")?;
         let mut command = Command::new(name);
@@ -41,12 +44,13 @@ impl Program {
         Ok(Self { command, title: format!("{name} {subcommand}"), folder })
     }
 
-    /// It is deleted with the program.
+    /// The temporary working folder, which is deleted when this `Program` is dropped.
     pub fn folder(&self) -> &Path {
         self.folder.path()
     }
 
-    /// Only the kind of the program's error is shown, because its text can quote a Secret.
+    /// Runs the program and returns its standard output. It is killed if it exceeds the deadline or another limit. If
+    /// it fails, only a fixed explanation is returned, because its own error text can quote a Secret.
     pub fn output(mut self, deadline: Instant) -> Result<String> {
         let (files, title) = (["output", "errors"].map(|name| self.folder().join(name)), &self.title);
         let [output, errors] = &files;
@@ -65,6 +69,7 @@ impl Program {
     }
 }
 
+/// Waits for the child to exit. Fails as soon as it exceeds the deadline, or the limit of its output or memory.
 fn watch(child: &mut Child, [output, errors]: &[PathBuf; 2], deadline: Instant) -> Result<ExitStatus> {
     loop {
         let status = child.try_wait()?;
@@ -80,12 +85,12 @@ fn watch(child: &mut Child, [output, errors]: &[PathBuf; 2], deadline: Instant) 
             memory_kib(child).unwrap_or(0) <= MAX_MEMORY_MIB << 10,
             "it used more than {MAX_MEMORY_MIB} MiB of memory"
         );
-        // Neither the size of a file nor the memory of a process can be awaited.
+        // Polling is needed, because there is no event to wait for when a file or the memory of a process grows.
         std::thread::sleep(POLL);
     }
 }
 
-/// The resident memory. `None` where there is no `/proc`, so the limit holds only on Linux.
+/// The child's resident memory in KiB. `None` where there is no `/proc`, so the memory limit applies only on Linux.
 fn memory_kib(child: &Child) -> Option<u64> {
     let status = fs::read_to_string(format!("/proc/{}/status", child.id())).ok()?;
     status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?.split_whitespace().next()?.parse().ok()

@@ -1,4 +1,5 @@
-//! Renders charts and overlays whose author is not trusted: without plugins, downloads and links to other files.
+//! Renders Helm charts and Kustomize overlays for `analyze --render`. Their author is not trusted, so rendering may not
+//! run plugins, download anything, or follow symbolic links to unrelated files.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -12,13 +13,15 @@ use super::files::{self, MAX_MIB, name};
 use super::program::Program;
 use crate::core::repository::kustomization::{self, FILE_NAMES};
 
-/// `values`: the texts of files with values.
+/// Runs `helm template` on the chart in `folder`, and returns the YAML. `values` holds the contents of the `--values`
+/// files.
 pub fn chart(folder: &Path, values: &[String], namespace: &str, deadline: Instant) -> Result<String> {
     let folder = fs::canonicalize(folder)?;
     refuse_links(&folder, &folder)?;
     let mut helm = Program::new("helm", "template")?;
     let plugins = helm.folder().join("plugins");
-    // A schema may refer to others by URL, which Helm would download.
+    // Validation is skipped because the chart's values schema may refer to other schemas by URL, which Helm would
+    // download.
     helm.command.args(["--skip-schema-validation", "--namespace", namespace, "release"]).arg(folder);
     helm.command.env("HELM_PLUGINS", plugins);
     for (at, text) in values.iter().enumerate() {
@@ -29,7 +32,8 @@ pub fn chart(folder: &Path, values: &[String], namespace: &str, deadline: Instan
     helm.output(deadline)
 }
 
-/// Helm follows links, and a template could print what they lead to.
+/// Fails if a symbolic link below `folder` points outside of `chart`. Helm follows links, so a template could print the
+/// target file.
 fn refuse_links(chart: &Path, folder: &Path) -> Result<()> {
     for entry in fs::read_dir(folder)? {
         let entry = entry?;
@@ -44,7 +48,10 @@ fn refuse_links(chart: &Path, folder: &Path) -> Result<()> {
     Ok(())
 }
 
-/// No flag keeps Kustomize from downloading. So it gets a copy, with each kustomization written as it was judged.
+/// Runs `kubectl kustomize` on the overlay in `folder`, and returns the YAML.
+///
+/// Kustomize has no flag that forbids downloads. So it runs on a temporary copy of the files, in which each
+/// kustomization has been checked for URLs and plugins, and is written back exactly as the check parsed it.
 pub fn overlay(folder: &Path, deadline: Instant) -> Result<String> {
     let folder = fs::canonicalize(folder)?;
     let mut kubectl = Program::new("kubectl", "kustomize")?;
@@ -57,10 +64,13 @@ pub fn overlay(folder: &Path, deadline: Instant) -> Result<String> {
     kubectl.output(deadline)
 }
 
-/// Copies of files, each at its absolute path below `root`.
+/// A temporary copy of the files that an overlay needs. The file `/a/b` is copied to `root/a/b`, so relative references
+/// still work.
 struct Mirror {
     root: PathBuf,
+    /// The source files and folders that are already copied or queued.
     seen: BTreeSet<PathBuf>,
+    /// Total size of the copied files, which is limited.
     bytes: u64,
 }
 
@@ -69,7 +79,8 @@ impl Mirror {
         self.root.join(path.components().filter(|part| matches!(part, Component::Normal(_))).collect::<PathBuf>())
     }
 
-    /// Returns the folders of its bases that are not copied yet.
+    /// Checks the kustomization in `folder`, and copies it with the files that it names. Returns the folders of its
+    /// bases and components that still have to be copied.
     fn add_kustomization(&mut self, folder: &Path) -> Result<Vec<PathBuf>> {
         let file = FILE_NAMES.iter().map(|name| folder.join(name)).find(|file| file.is_file());
         let file = file.with_context(|| format!("{} has no kustomization.yaml", name(folder)))?;
@@ -91,7 +102,8 @@ impl Mirror {
         Ok(resources)
     }
 
-    /// Returns where to write the copy of the file.
+    /// Checks that the file's path has no symbolic link and that the copy stays within its size limit. Creates the
+    /// target folder, and returns the path to which the file should be copied.
     fn admit(&mut self, file: &Path) -> Result<PathBuf> {
         ensure!(fs::canonicalize(file)? == file, "the path {} has a link", name(file));
         self.bytes += file.metadata()?.len();
@@ -102,7 +114,9 @@ impl Mirror {
     }
 }
 
-/// The lines of a rendered text are in no file, so its objects stand at the start of their template, or of `source`.
+/// Parses rendered YAML into objects. Line numbers of that text mean nothing to the user, so each object is positioned
+/// at line 1 of the template that Helm's `# Source:` comment names. Without such a template it is line 1 of `source`,
+/// the `Chart.yaml` or kustomization file.
 pub fn objects(source: &Path, text: &str, namespace: &str) -> Result<Vec<Object>> {
     let template = |line: &str| Some(source.with_file_name(line.strip_prefix("# Source: ")?.split_once('/')?.1));
     let templates: Vec<(u32, PathBuf)> =

@@ -40,7 +40,7 @@ fn descriptor(rule: &Rule) -> Value {
 
 fn result(finding: &Finding) -> Value {
     let Finding { object, problem, effect, fix, .. } = finding;
-    // GitHub refuses a result without a file, so an object of the cluster gets a path that names it.
+    // GitHub rejects a result without a file, so an object read from the cluster gets a made-up path that names it.
     let (path, line, column) = match &finding.position {
         Some(position) => (position.file.to_string(), position.line, position.column),
         None => (format!("cluster/{}/{}/{}", object.namespace, object.kind_name, object.name), 1, 1),
@@ -49,7 +49,7 @@ fn result(finding: &Finding) -> Value {
         "logicalLocations": [{"fullyQualifiedName": object.to_string(), "kind": "resource"}],
         "physicalLocation": {"artifactLocation": {"uri": uri(&path)}, "region": {"startLine": line, "startColumn": column}},
     });
-    // Brackets would make a link of a user's text, and braces a placeholder.
+    // In a SARIF message, brackets form a link and braces a placeholder, so both are escaped in the user's text.
     let text = format!("{object}: {problem}. Effect: {effect}. Fix: {fix}.");
     let text = text.replace('\\', "\\\\").replace('[', "\\[").replace(']', "\\]").replace('{', "{{").replace('}', "}}");
     json!({
@@ -60,7 +60,8 @@ fn result(finding: &Finding) -> Value {
     })
 }
 
-/// A relative path stays relative, as code hosts need it.
+/// Percent-encodes a file path as a URI. A relative path stays relative, so that a code host can find the file in the
+/// repository.
 fn uri(path: &str) -> String {
     let mut uri = String::from(if path.starts_with('/') { "file://" } else { "" });
     for byte in path.trim_start_matches("./").replace(std::path::MAIN_SEPARATOR, "/").bytes() {

@@ -1,4 +1,5 @@
-//! The type of a scalar without quotes. kubectl reads YAML 1.1, in which `yes` and `off` are booleans and `010` is 8.
+//! Decides whether an unquoted YAML scalar is null, a boolean, a number or a string. It follows kubectl, which reads
+//! YAML 1.1: `yes` and `off` are booleans, and `010` is octal for 8.
 
 use serde_json::{Number, Value};
 

@@ -12,7 +12,8 @@ pub fn write_findings(findings: &[Finding], out: &mut impl Write) -> io::Result<
     findings.iter().try_for_each(|finding| write_finding(finding, 0, out))
 }
 
-/// Of the notes of one rule it writes only the first, with the number of the others.
+/// Like `write_findings`, but of the notes (severity info) of each rule it writes only the first, and says how many
+/// more there are.
 pub fn write_folded(findings: &[Finding], out: &mut impl Write) -> io::Result<()> {
     let mut notes = BTreeMap::<_, usize>::new();
     for note in findings.iter().filter(|finding| finding.severity == Severity::Info) {
@@ -28,6 +29,7 @@ pub fn write_folded(findings: &[Finding], out: &mut impl Write) -> io::Result<()
     Ok(())
 }
 
+/// Writes one finding. `folded` is the number of further notes of the same rule that are not printed.
 fn write_finding(finding: &Finding, folded: usize, out: &mut impl Write) -> io::Result<()> {
     let Finding { rule, severity, object, field, position, problem, effect, fix, .. } = finding;
     if let Some(position) = position {

@@ -1,4 +1,5 @@
-//! Finds the files below the user's paths, and sorts them by what they are.
+//! Walks the paths given to `analyze`, and classifies each file as a manifest, chart, kustomization, template or
+//! invalid file. Scripts and Markdown pages are searched for commands that show whether a folder is for `dapr run`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -12,26 +13,28 @@ use crate::core::repository::{Layout, Manifest, clean, dapr_run};
 pub const STDIN: &str = "-";
 pub const CHART: &str = "Chart.yaml";
 const EXTENSIONS: [&str; 3] = ["yaml", "yml", "json"];
-/// A larger script is not searched for commands.
+/// Max size in bytes of a script that is searched for `dapr run` and `kubectl apply` commands.
 const MAX_SCRIPT: u64 = 1 << 20;
 
-/// The keys of maps are absolute paths, and their values the paths as the user gave them.
+/// The result of the walk. In its maps, the keys are absolute paths, and the values are paths as the user gave them,
+/// for messages.
 #[derive(Default)]
 pub struct Found {
     pub manifests: Vec<Manifest>,
     pub layout: Layout,
-    /// The `Chart.yaml` in each folder of a chart that can be installed.
+    /// The `Chart.yaml` of each Helm chart, by the chart's folder. Library charts are left out.
     pub charts: BTreeMap<PathBuf, PathBuf>,
-    /// The file in each folder of a kustomization.
+    /// The file of each kustomization, by its folder.
     pub kustomizations: BTreeMap<PathBuf, PathBuf>,
+    /// Files that are unrendered templates, and so cannot be analyzed as they are.
     pub templates: BTreeMap<PathBuf, PathBuf>,
-    /// Files that are not YAML and do not mention Dapr.
+    /// Files that are skipped because they are not valid YAML and do not mention `dapr.io`.
     pub invalid: Vec<PathBuf>,
-    /// Of the files and folders that cannot be read.
+    /// One error for each file or folder that could not be read or parsed.
     pub errors: Vec<Error>,
-    /// Folders `.dapr`, which are read only if they are named.
+    /// The `.dapr` folders that were skipped. Hidden folders are read only if the user names them.
     pub hidden: Vec<PathBuf>,
-    /// Whether any object was seen, also of a kind without rules.
+    /// Whether any Kubernetes object was seen, including those of kinds that no rule checks.
     pub has_objects: bool,
 }
 
@@ -42,7 +45,7 @@ struct Walk<'a> {
     found: Found,
 }
 
-/// `namespace` applies to objects that name none.
+/// Walks `paths`, leaving out what matches `excluded`. Objects without a namespace get `namespace`.
 pub fn find(paths: &[&PathBuf], excluded: &[Glob], namespace: &str) -> Result<Found, Error> {
     let mut walk = Walk { namespace, excluded, seen: BTreeSet::new(), found: Found::default() };
     for shown in paths {
@@ -58,7 +61,7 @@ pub fn find(paths: &[&PathBuf], excluded: &[Glob], namespace: &str) -> Result<Fo
     Ok(walk.found)
 }
 
-/// Standard input keeps its name.
+/// Makes a path absolute, and resolves `.` and `..`. The path `-` for standard input is returned unchanged.
 pub fn absolute(path: &Path) -> Result<PathBuf, Error> {
     if path == Path::new(STDIN) {
         return Ok(path.to_owned());
@@ -66,14 +69,14 @@ pub fn absolute(path: &Path) -> Result<PathBuf, Error> {
     std::path::absolute(path).map(|path| clean(&path)).map_err(|error| Error::Unreadable(name(path), error))
 }
 
-/// The folder of the chart among whose templates the file is.
+/// The chart's folder, if `path` is inside the `templates` folder of a Helm chart.
 pub fn chart_of(path: &Path) -> Option<&Path> {
     let is_templates = |folder: &&Path| folder.ends_with("templates") && folder.with_file_name(CHART).is_file();
     path.ancestors().find(is_templates)?.parent()
 }
 
 impl Walk<'_> {
-    /// Whether the path is neither excluded nor read already.
+    /// Whether the path should be read, because it is neither excluded nor visited before. Marks it as visited.
     fn is_due(&mut self, shown: &Path) -> Result<bool, Error> {
         Ok(!self.excluded.iter().any(|glob| glob.matches(shown)) && self.seen.insert(absolute(shown)?))
     }
@@ -88,6 +91,7 @@ impl Walk<'_> {
         }
     }
 
+    /// Adds a file that the user named explicitly. Such a file is never skipped.
     fn add_named(&mut self, shown: &Path, path: PathBuf, text: &str) -> Result<(), Error> {
         let parsed = files::parse(&name(shown), text, self.namespace)?;
         self.found.has_objects |= parsed.has_objects;
@@ -95,7 +99,7 @@ impl Walk<'_> {
         Ok(())
     }
 
-    /// Skips hidden entries and links to folders.
+    /// Adds a folder recursively. Skips hidden entries, `node_modules`, and symbolic links to folders.
     fn add_folder(&mut self, folder: &Path) -> Result<(), Error> {
         let entries = fs::read_dir(folder).and_then(Iterator::collect::<io::Result<Vec<_>>>);
         let mut entries = entries.map_err(|error| Error::Unreadable(name(folder), error))?;
@@ -125,7 +129,8 @@ impl Walk<'_> {
         Ok(())
     }
 
-    /// A script gives only hints, so one that cannot be read is no error.
+    /// Records the paths that a script passes to `dapr run` or `kubectl apply`. These are only hints, so a script that
+    /// cannot be read is not an error.
     fn add_script(&mut self, folder: &Path, shown: &Path) {
         if shown.metadata().is_ok_and(|found| found.is_file() && found.len() <= MAX_SCRIPT)
             && let Ok(script) = files::file_text(shown)

@@ -1,6 +1,7 @@
-//! Turns YAML and JSON into JSON values with positions, as kubectl reads them, within fixed limits.
+//! Parses YAML and JSON the way kubectl does, into JSON values with the line and column of each. Fixed limits on depth,
+//! size and alias expansion bound the memory that a file can take.
 //!
-//! No error quotes the text, which may be a Secret.
+//! Error messages never quote the input, because it may be a Secret.
 
 use std::collections::HashMap;
 
@@ -11,14 +12,15 @@ use serde_json::{Map, Value};
 
 use super::scalar;
 
-/// Limit of maps and lists within each other.
+/// Max nesting depth of maps and lists.
 const MAX_DEPTH: usize = 100;
-/// Limit of values in one file. At about 150 bytes each, it bounds the memory.
+/// Max number of values in one file. Each takes about 150 bytes, so this bounds the memory.
 const MAX_VALUES: usize = 8_000_000;
-/// Anchors and aliases may copy this many values, and [`COPIES_PER_VALUE`] for each value written before.
+/// Limit of alias expansion: anchors and aliases may copy this many values, plus [`COPIES_PER_VALUE`] for each value
+/// that the file has spelled out so far.
 const FREE_COPIES: usize = 100_000;
 const COPIES_PER_VALUE: usize = 10;
-/// Text counts as one more value for each so many bytes.
+/// A long string counts against the limits as one extra value for every 128 bytes.
 const BYTES_PER_VALUE: usize = 128;
 
 #[derive(Debug, thiserror::Error)]
@@ -47,37 +49,42 @@ enum Problem {
     Values,
 }
 
-/// A value with the measures by which an alias of it counts against the limits.
+/// A parsed value, with the size and height that count against the limits when an alias copies it.
 #[derive(Clone)]
 struct Node {
     value: Value,
     positions: Positions,
-    /// Values in it, and levels below it.
+    /// The number of values in this node, including itself.
     size: usize,
+    /// The levels of maps and lists in this node; 0 for a scalar.
     height: usize,
 }
 
-/// A map or list that is being read.
+/// A map or list whose end the parser has not reached yet.
 struct Open {
     node: Node,
+    /// The parser's ID of the node's anchor; 0 if it has none.
     anchor: usize,
-    /// The key that waits for its value.
+    /// In a map, the key that has been read and whose value comes next.
     key: Option<(String, Positions)>,
-    /// Values of `<<`.
+    /// The values of merge keys (`<<`). They are merged in when the map ends.
     merged: Vec<Node>,
-    /// Positions of keys that were given again, of which the last counts.
+    /// For each duplicate key, the position of its last occurrence, whose value wins.
     repeated: HashMap<String, Positions>,
 }
 
+/// Builds documents from the parser's events.
 #[derive(Default)]
 struct Builder {
     open: Vec<Open>,
     anchors: HashMap<usize, Node>,
+    /// The number of values that the file has spelled out so far.
     written: usize,
+    /// The number of values that anchors and aliases have copied so far.
     copied: usize,
 }
 
-/// Calls `found` with each document.
+/// Parses `text`, and calls `found` with the value and the positions of each document.
 pub fn documents(text: &str, found: &mut impl FnMut(Value, Positions)) -> Result<(), Error> {
     let (mut builder, mut lines_before) = (Builder::default(), 0);
     for part in json_values(text).unwrap_or_else(|| vec![text]) {
@@ -90,7 +97,8 @@ pub fn documents(text: &str, found: &mut impl FnMut(Value, Positions)) -> Result
         let mut options = Options::default();
         options.set_emit_comments(false);
         (options.flow_nesting_limit, options.block_nesting_limit) = (2 * MAX_DEPTH, 2 * MAX_DEPTH);
-        // Their errors would name the alias, which may be a password that starts with `*`.
+        // Report unknown aliases ourselves. The parser's own error would name the alias, which may really be a password
+        // that starts with `*`.
         options.emit_unresolved_aliases = true;
         for event in Parser::new_from_str_with_options(part, options) {
             let (event, span) = event.map_err(|bad| error(bad.marker(), syntax(&bad.info())))?;
@@ -104,12 +112,13 @@ pub fn documents(text: &str, found: &mut impl FnMut(Value, Positions)) -> Result
 }
 
 fn syntax(message: &str) -> Problem {
-    // This message would go on with a character of the text.
+    // The parser's message ends with the offending character, which must not be shown.
     let message = message.strip_prefix("unexpected character").map_or(message, |_| "unexpected character");
     if message.contains("recursion limit") { Problem::Depth } else { Problem::Syntax(message.to_owned()) }
 }
 
-/// Splits JSON objects that follow each other without `---`, as jq prints them. `None` for any other text.
+/// Splits a text of concatenated JSON objects without `---`, as jq prints them, into one part per object. `None` for
+/// any other text.
 fn json_values(text: &str) -> Option<Vec<&str>> {
     text.trim_start().strip_prefix('{')?;
     let (mut values, mut parts, mut start) =
@@ -123,7 +132,7 @@ fn json_values(text: &str) -> Option<Vec<&str>> {
 }
 
 impl Builder {
-    /// Returns a document when it is complete.
+    /// Handles one parser event. Returns the document if the event completes one.
     fn step(&mut self, event: Event<'_>, positions: Positions) -> Result<Option<Node>, Problem> {
         let (node, anchor) = match event {
             Event::MappingStart(_, anchor, _) => return self.start(Map::new().into(), positions, anchor),
@@ -171,7 +180,8 @@ impl Builder {
         Ok(None)
     }
 
-    /// Called before values are made.
+    /// Counts new values against the limits. It is called before they are allocated, so that an oversized alias is
+    /// never expanded.
     fn count(&mut self, written: usize, copied: usize) -> Result<(), Problem> {
         self.written += written;
         self.copied += copied;
@@ -182,6 +192,7 @@ impl Builder {
     }
 }
 
+/// Whether a scalar is a string whatever its content: by its tag, or without a tag because it is quoted or a block.
 fn is_text(style: ScalarStyle, tag: Option<&Tag>) -> bool {
     match tag.map(Tag::core_suffix) {
         None => style != ScalarStyle::Plain,
@@ -225,7 +236,8 @@ impl Open {
         Ok(())
     }
 
-    /// Returns the node and its anchor. A map's own keys win over merged ones, and earlier merged ones over later.
+    /// Completes the map or list, and returns it with its anchor ID. Merge keys are applied here: a map's own keys win
+    /// over merged ones, and an earlier merged map wins over a later one.
     fn finish(mut self) -> Result<(Node, usize), Problem> {
         let children = &mut self.node.positions.children;
         if let Value::Object(map) = &mut self.node.value {

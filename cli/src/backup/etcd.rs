@@ -1,4 +1,5 @@
-//! The jobs of a scheduler, through etcd's API. The API for sidecars would demand the identity of each app.
+//! Reads and writes a scheduler's jobs through the etcd API, which both upstream's scheduler and this project's offer.
+//! The API for sidecars cannot be used, because it would require the identity of each app.
 
 use std::time::Duration;
 
@@ -20,9 +21,10 @@ use crate::core::jobs::{COUNTERS, JOBS};
 use crate::{control_plane, jobs};
 
 const TIMEOUT: Duration = Duration::from_mins(1);
-/// Names in one answer. etcd walks through all further keys for each.
+/// Number of job names per page of a listing. It is large because etcd scans all remaining keys for each page.
 const PAGE: i64 = 10_000;
-/// Parts of the errors with which etcd, gRPC and this project's scheduler refuse one job, but would take others.
+/// Substrings of the errors with which etcd, gRPC or this project's scheduler reject a single job, for example for its
+/// size. Other jobs can still be stored after such an error.
 const UNFIT: [&str; 4] = ["too large", "larger than max", "is above the limit", "cannot be stored"];
 
 pub struct Etcd {
@@ -30,7 +32,7 @@ pub struct Etcd {
     pub is_upstreams: bool,
 }
 
-/// What came of a write.
+/// The result of creating a job: it was stored, it exists already, or the scheduler rejects this job (`Unfit`).
 pub enum Stored {
     Yes,
     Exists,
@@ -41,18 +43,20 @@ fn key(folder: &str, name: &[u8]) -> Vec<u8> {
     [folder.as_bytes(), name].concat()
 }
 
-/// The range from this key to the last job.
+/// A request for the range from the key `first` through the last job.
 fn jobs_from(first: Vec<u8>) -> RangeRequest {
-    // The character after the slash.
+    // `0` is the ASCII character after `/`, so the range ends just past all keys with the jobs' prefix.
     RangeRequest { key: first, range_end: key(JOBS.trim_end_matches('/'), b"0"), ..RangeRequest::default() }
 }
 
-/// Runs the requests if the job has been written so many times since it was created.
+/// A transaction that runs `requests` only if the job's key has this etcd version. The version counts the writes since
+/// the key was created, so 0 means that the job does not exist.
 fn if_version(name: &[u8], version: i64, requests: impl IntoIterator<Item = Request>) -> TxnRequest {
     let compare = Compare { key: key(JOBS, name), target: Some(Target::Version(version)), ..Compare::default() };
     TxnRequest { compare: vec![compare], ..always(requests) }
 }
 
+/// A transaction that runs `requests` unconditionally.
 fn always(requests: impl IntoIterator<Item = Request>) -> TxnRequest {
     let success = requests.into_iter().map(|request| RequestOp { request: Some(request) }).collect();
     TxnRequest { success, ..TxnRequest::default() }
@@ -68,7 +72,9 @@ fn explained<T>(answer: Result<T, Status>) -> Result<T> {
 }
 
 impl Etcd {
-    /// The pods of this project's scheduler may lack their label, but it refuses conditions.
+    /// Wraps the connection, and detects whether the scheduler is upstream's. Pods of this project's scheduler may lack
+    /// the label that identifies them, so unlabelled ones are probed with a conditional transaction, which only
+    /// upstream's etcd accepts.
     pub async fn of(cluster: &Cluster, channel: Channel) -> Result<Self> {
         let mut client = KvClient::new(channel).max_decoding_message_size(usize::MAX);
         let pods = control_plane::pods(cluster, Role::Scheduler).await?;
@@ -94,7 +100,8 @@ impl Etcd {
         Ok(self.range(RangeRequest { count_only: true, ..jobs_from(key(JOBS, b"")) }).await?.count)
     }
 
-    /// The scheduler of release 1.18.3 refuses all pages but the first.
+    /// Lists the names of all jobs, page by page. This project's scheduler of release 1.18.3 refuses every page after
+    /// the first.
     pub async fn names(&self) -> Result<Vec<Vec<u8>>> {
         let (mut names, mut from) = (Vec::new(), key(JOBS, b""));
         loop {
@@ -109,13 +116,14 @@ impl Etcd {
         Ok(self.range(RangeRequest { key, ..RangeRequest::default() }).await?.kvs.pop())
     }
 
-    /// The job with its version.
+    /// Reads a job and its tick counter, and returns them with the etcd version of the job's key. `None` if the job
+    /// does not exist.
     pub async fn get(&self, name: Vec<u8>) -> Result<Option<(Record, i64)>> {
         let counter = self.entry(key(COUNTERS, &name)).await?.map(|counter| counter.value);
         Ok(self.entry(key(JOBS, &name)).await?.map(|job| (Record { name, job: job.value, counter }, job.version)))
     }
 
-    /// Keeps a job that was overwritten since it had this version.
+    /// Deletes a job and its tick counter, unless the job has been overwritten since it had `version`.
     pub async fn delete(&self, name: &[u8], version: i64) -> Result<()> {
         let delete = |folder| {
             Request::RequestDeleteRange(DeleteRangeRequest { key: key(folder, name), ..DeleteRangeRequest::default() })
@@ -124,11 +132,12 @@ impl Etcd {
             .map(drop)
     }
 
-    /// One job in each transaction, because upstream tells jobs apart by their revisions.
+    /// Stores a job unless it exists. Each job gets its own transaction: the keys of one transaction share an etcd
+    /// revision, and upstream's scheduler tells jobs apart by their revisions.
     pub async fn create(&self, Record { name, job, counter }: Record) -> Result<Stored> {
         let put = |folder, value| Request::RequestPut(PutRequest { key: key(folder, &name), value, lease: 0 });
         let puts = counter.map(|counter| put(COUNTERS, counter)).into_iter().chain([put(JOBS, job)]);
-        // This project's scheduler takes no conditions, so it is asked first.
+        // This project's scheduler does not support conditional transactions, so check first whether the job exists.
         let lookup = RangeRequest { key: key(JOBS, &name), keys_only: true, ..RangeRequest::default() };
         if !self.is_upstreams && !self.range(lookup).await?.kvs.is_empty() {
             return Ok(Stored::Exists);

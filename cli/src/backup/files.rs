@@ -13,7 +13,7 @@ use crate::core::backup::{ORIGIN, SUMS, write_sums};
 
 const CHUNK: usize = 64 << 10;
 
-/// A new file that only its owner may read.
+/// Creates a file that only its owner may read and write. Fails if the file exists.
 pub fn create(path: &Path) -> io::Result<File> {
     let mut options = File::options();
     #[cfg(unix)]
@@ -26,7 +26,7 @@ pub fn write(path: &Path, text: &str) -> Result<()> {
     written.with_context(|| format!("cannot write {}", path.display()))
 }
 
-/// The next bytes of a file; `None` at its end.
+/// Reads the next chunk of up to 64 KiB from a file; `None` at its end.
 pub fn next_chunk(file: &mut File) -> io::Result<Option<Vec<u8>>> {
     let mut chunk = vec![0; CHUNK];
     let length = file.read(&mut chunk)?;
@@ -34,6 +34,7 @@ pub fn next_chunk(file: &mut File) -> io::Result<Option<Vec<u8>>> {
     Ok((length > 0).then_some(chunk))
 }
 
+/// The SHA-256 checksum of a file, in hex.
 pub fn sum(path: &Path) -> Result<String> {
     let mut hash = digest::Context::new(&digest::SHA256);
     let mut file = File::open(path).with_context(|| path.display().to_string())?;
@@ -43,7 +44,8 @@ pub fn sum(path: &Path) -> Result<String> {
     Ok(hex::encode(hash.finish()))
 }
 
-/// A folder beside this one, which is removed unless it is [completed](complete).
+/// Creates a temporary folder beside `folder`, in which the backup is built. It is removed on drop unless it has been
+/// [completed](complete). Fails if `folder` exists.
 pub fn draft(folder: &Path) -> Result<TempDir> {
     ensure!(folder.symlink_metadata().is_err(), "{} exists, and is not overwritten", folder.display());
     let parent = folder.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
@@ -51,7 +53,8 @@ pub fn draft(folder: &Path) -> Result<TempDir> {
     draft.map_err(|error| anyhow!("cannot create a folder in {}: {}", parent.display(), error.kind()))
 }
 
-/// Adds the sums of its files and the control plane's namespace to the draft, and gives it its name.
+/// Finishes a backup: writes the checksums of `files` and the control plane's namespace into the draft, and renames the
+/// draft to `folder`.
 pub fn complete(draft: &TempDir, files: &[&str], namespace: &str, folder: &Path) -> Result<()> {
     let sums: Result<BTreeMap<_, _>> = files.iter().map(|file| Ok((*file, sum(&draft.path().join(file))?))).collect();
     write(&draft.path().join(SUMS), &write_sums(&sums?))?;

@@ -1,5 +1,7 @@
-//! Restores jobs as upstream's records, through etcd's API: any backup into upstream's scheduler, which has outdated
-//! jobs after a rollback, and an export of the `dapr` CLI into either scheduler.
+//! Restores jobs one by one through the etcd API, in the record format of upstream's scheduler.
+//!
+//! This serves two cases. One is restoring any backup into upstream's scheduler, whose jobs are outdated after a
+//! rollback to it. The other is restoring a file of `dapr scheduler export` into either scheduler.
 
 use std::fs::File;
 use std::io::{BufRead as _, BufReader, BufWriter, Read as _, Write as _};
@@ -18,17 +20,17 @@ use crate::cluster::Cluster;
 use crate::core::backup::{Readable, UPSTREAM_JOBS, readable_by_upstream};
 use crate::core::output::words::{printable, some};
 
-/// Requests at a time, so that they share the writes to etcd's disk.
+/// Max requests in flight. Concurrent requests share etcd's writes to its disk.
 const AT_ONCE: usize = 32;
 
-/// What has written a file with jobs.
+/// The format of a file with jobs, which depends on the program that wrote it.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Format {
-    /// This project's scheduler.
+    /// A backup written by this project's scheduler.
     Backup,
-    /// `--replace-jobs`.
+    /// The jobs of upstream's scheduler that `restore --replace-jobs` saved before it deleted them.
     Replaced,
-    /// `dapr scheduler export`.
+    /// A file written by `dapr scheduler export`.
     Export,
 }
 
@@ -47,6 +49,7 @@ fn name_of(record: &Record) -> String {
     String::from_utf8_lossy(&record.name).into()
 }
 
+/// Reads the next length-prefixed record of a file in the format `Replaced`; `None` at its end.
 fn next_saved(file: &mut BufReader<File>) -> Result<Option<Record>> {
     if file.fill_buf()?.is_empty() {
         return Ok(None);
@@ -59,9 +62,11 @@ fn next_saved(file: &mut BufReader<File>) -> Result<Option<Record>> {
 }
 
 impl Restore<'_> {
+    /// Stores the file's jobs that the scheduler lacks. With `replaces`, all jobs of the scheduler are saved and
+    /// deleted first.
     pub async fn run(&self, replaces: bool, is_dry_run: bool) -> Result<()> {
         self.warn_of_running_apps().await;
-        // Nothing is deleted for a file that cannot be read to its end.
+        // Read the whole file first, so that no job is deleted if the file turns out to be damaged.
         let total = self.survey().with_context(|| format!("cannot read {}", self.file.path.display()))?;
         let present = self.etcd.count().await?;
         let whose = if self.etcd.is_upstreams { "upstream's" } else { "the" };
@@ -97,7 +102,8 @@ impl Restore<'_> {
         }
     }
 
-    /// Returns the number of the backup's jobs.
+    /// Reads the file to its end, and returns the number of its jobs. Warns of jobs whose time zone upstream's
+    /// scheduler may be unable to load.
     fn survey(&self) -> Result<usize> {
         let (mut total, mut zoned) = (0, Vec::new());
         for record in self.records()? {
@@ -131,7 +137,8 @@ impl Restore<'_> {
         Ok(Box::new(from_fn(move || next().transpose()).fuse()))
     }
 
-    /// Writes a backup beside the file. Returns the names and versions of its jobs.
+    /// Saves the scheduler's current jobs with these names into a new backup folder beside the file being restored.
+    /// Returns the name and etcd version of each saved job.
     async fn save(&self, names: Vec<Vec<u8>>) -> Result<Vec<(Vec<u8>, i64)>> {
         let name = jiff::Timestamp::now().strftime("replaced-jobs-%Y-%m-%dT%H-%M-%S%.3fZ").to_string();
         let folder = self.file.path.with_file_name(name);

@@ -1,4 +1,5 @@
-//! Actor types, their hosts, and the owner of an actor.
+//! The result of the command `actors`: the actor types, and the sidecars that host each. It also computes an actor's
+//! owner, the host on which that actor runs or would be activated.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -12,20 +13,20 @@ use super::facts::sidecar::Sidecar;
 use super::output::view::{Block, Cell};
 use super::output::words::{count, items, some, text};
 
-/// How the sidecars of a namespace find the owner of an actor.
+/// The hash algorithm with which the sidecars of a namespace map an actor to its host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Hash {
     Ring { replication_factor: u32 },
     Rendezvous,
 }
 
-/// Who has named the hosts.
+/// Where the list of hosts comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Source {
-    /// It serves its table only with `metadataEnabled`.
+    /// Placement's actor tables. Placement serves them only if the Helm value `metadataEnabled` is set.
     Placement,
-    /// Each tells its own types.
+    /// The metadata API of each sidecar, which lists the sidecar's own actor types.
     Sidecars,
 }
 
@@ -34,9 +35,9 @@ pub enum Source {
 pub struct Actors {
     pub source: Source,
     pub types: Vec<ActorType>,
-    /// Running sidecars that did not report.
+    /// The pods whose sidecar runs, but whose metadata could not be read.
     pub silent_pods: Vec<String>,
-    /// "namespace/ID" of the apps that have actor types, but get no actor state store.
+    /// The apps that have actor types but no actor state store, each as "namespace/app ID".
     pub apps_without_store: BTreeSet<String>,
 }
 
@@ -54,7 +55,7 @@ pub struct Host {
     pub address: String,
     pub app_id: String,
     pub pod: Option<String>,
-    /// Its active actors of the type, if it reports.
+    /// The number of active actors of the type on this host; `None` if its sidecar did not report that.
     pub active: Option<u64>,
 }
 
@@ -88,7 +89,8 @@ impl Actors {
         }
     }
 
-    /// `components`: those of the sidecars' namespaces, if they are known.
+    /// Builds the list from the sidecars' own metadata. `components` are the Components of their namespaces, if they
+    /// could be read, and show which apps lack an actor state store.
     pub fn reported_by(sidecars: &[Sidecar], components: Option<&[Resource]>) -> Self {
         let hosts = sidecars.iter().filter(|sidecar| sidecar.is_host(components)).flat_map(|sidecar| {
             sidecar.actor_types().map(|actors| {
@@ -104,7 +106,8 @@ impl Actors {
         Self::new(Source::Sidecars, hosts, sidecars, components)
     }
 
-    /// From the field `tables` of `/placement/state`, for one namespace or all.
+    /// Builds the list from placement's tables, for one namespace or all. `tables` is the field of that name in the
+    /// answer of `/placement/state`. The sidecars add the names of the pods and the counts of active actors.
     pub fn placed(
         tables: &Value,
         namespace: Option<&str>,
@@ -135,7 +138,8 @@ impl Actors {
         Self::new(Source::Placement, hosts.into_iter(), sidecars, components)
     }
 
-    /// The host at which an actor is or would be activated, in the only namespace that was read.
+    /// Computes the host on which an actor is or would be activated. `self` must cover a single namespace. Fails if no
+    /// host has the type, or if the list of hosts may be incomplete.
     pub fn owner(&self, (actor_type, id): (&str, &str), hash: Hash) -> Result<&Host, String> {
         if self.source == Source::Sidecars && !self.silent_pods.is_empty() {
             return Err(format!(

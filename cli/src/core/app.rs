@@ -1,4 +1,5 @@
-//! `describe app`: which resources an app gets, which it does not get, and why.
+//! The result of `describe app`: an app's health, pods, actor types and jobs, the Dapr resources that it gets, and the
+//! reason for each resource of its namespace that it does not get.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,9 +18,9 @@ use super::jobs::Jobs;
 use super::output::view::{Block, Cell, Tone};
 use super::output::words::{count, some, span};
 
-/// The text shows this many jobs; the JSON has all.
+/// Max number of jobs in the text output. The JSON output has all that were read.
 const JOBS: usize = 10;
-/// The same for the resources that are meant for other apps.
+/// Max number of resources in the text output that the app does not get because they are meant for other apps.
 const FOREIGN: usize = 20;
 
 #[derive(Debug, Serialize)]
@@ -43,41 +44,46 @@ pub struct App {
 pub struct AppPod {
     #[serde(flatten)]
     pub sidecar: Sidecar,
-    /// The one that it shows to other sidecars.
+    /// The TLS certificate that this sidecar presents to other sidecars.
     #[serde(serialize_with = "seen::serialize")]
     pub certificate: Seen<Certificate>,
     #[serde(serialize_with = "seen::serialize")]
     pub delivery: Seen<Delivery>,
 }
 
-/// A resource that is meant for the app. Pods about which nothing is known are in none of the lists.
+/// A resource that is meant for the app, with its state in each pod. A pod about which nothing is known appears in none
+/// of the lists.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct InScope {
     #[serde(flatten)]
     pub resource: Resource,
-    /// By pod, as the operator tells. Only the sidecar can tell that it has loaded it.
+    /// What the operator reports to have sent, by pod. That does not prove that the sidecar has loaded it.
     #[serde(skip)]
     sent: BTreeMap<String, Sent>,
     pub loaded_by: Vec<String>,
     pub not_loaded_by: Vec<String>,
-    /// Why a pod has not loaded it.
+    /// Why the first pod in `not_loaded_by` has not loaded the resource.
     pub reason: Option<String>,
 }
 
+/// A resource that the app does not get, either because it is not meant for the app or because the operator withholds
+/// it.
 #[derive(Debug, Serialize)]
 pub struct Withheld {
     #[serde(flatten)]
     pub resource: Resource,
     pub reason: String,
-    /// Those from which the operator withholds its last version. Empty if it is not meant for the app.
+    /// The pods from which the operator withholds the resource's latest version. Empty if the resource is not meant for
+    /// the app.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub pods: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub since: Option<Timestamp>,
 }
 
-/// The verdict about an app, or why there is nothing to describe.
+/// Looks up the health of an app. An app ID that only a finding mentions counts as an app without a workload. The error
+/// says why there is nothing to describe, and suggests a similar ID if there is one.
 pub fn find(survey: &Survey, apps: &Apps, (namespace, app_id): (&str, &str)) -> Result<AppHealth, String> {
     if let Some(reason) = apps.read_error() {
         return Err(format!("cannot list the pods: {reason}"));
@@ -96,11 +102,13 @@ pub fn find(survey: &Survey, apps: &Apps, (namespace, app_id): (&str, &str)) -> 
     })
 }
 
+/// A scope of the resource that looks like a misspelling of `app_id`.
 fn near_scope<'a>(resource: &'a Resource, app_id: &str) -> Option<&'a str> {
     nearest(app_id, resource.scopes.iter().map(String::as_str))
 }
 
-/// Why the operator does not send a resource of the app's namespace; `None` if it does.
+/// Why a resource in the app's namespace is not meant for the app: its scopes exclude the app, or it is a Configuration
+/// that no sidecar of the app names. `None` if it is meant for the app.
 fn exclusion(resource: &Resource, app_id: &str, pods: &[AppPod]) -> Option<String> {
     if resource.kind == "Configuration" {
         let is_named = pods.iter().any(|pod| pod.sidecar.configuration.as_ref() == Some(&resource.name));
@@ -120,7 +128,7 @@ fn deliveries(pods: &[AppPod]) -> impl Iterator<Item = (&String, &Delivery)> {
 }
 
 impl Withheld {
-    /// One for each reason that the operator gives.
+    /// Groups the pods from which the operator withholds the resource, with one entry for each reason.
     fn by_operator(resource: &Resource, pods: &[AppPod]) -> Vec<Self> {
         let mut reasons = BTreeMap::new();
         for (pod, held) in deliveries(pods).filter_map(|(pod, delivery)| Some((pod, delivery.held(resource)?))) {
@@ -192,7 +200,8 @@ impl App {
             }
             does_not_get.extend(withheld);
         }
-        // What is probably a fault comes first: what is withheld, and then what has a misspelt scope.
+        // List likely mistakes first: resources that the operator withholds, and then those with a scope that looks
+        // like a misspelling of the app ID.
         does_not_get.sort_by_cached_key(|one| (one.pods.is_empty(), near_scope(&one.resource, app_id).is_none()));
         let components = survey.gap("components").is_none().then_some(&survey.resources[..]);
         let sidecars: Vec<_> = pods.iter().map(|pod| pod.sidecar.clone()).collect();
@@ -276,7 +285,8 @@ impl App {
         blocks
     }
 
-    /// Without the findings, which the terminal and the pages show in different forms.
+    /// The sections of the output. The findings are left out, because the terminal and the web pages show them in
+    /// different forms.
     pub fn view(&self, now: Timestamp) -> Vec<Block> {
         let reports = self.pods.iter().filter_map(|pod| pod.sidecar.reported.as_ref().ok());
         let topics: BTreeSet<_> = reports.flat_map(|reported| &reported.subscriptions).collect();

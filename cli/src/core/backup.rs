@@ -1,4 +1,5 @@
-//! The files of a backup, and whether its CA may be restored.
+//! The layout of a backup folder, and the decisions of `restore`: what to do with the saved certificate authority (CA),
+//! and whether upstream's scheduler can read a job.
 
 use std::collections::BTreeMap;
 
@@ -13,29 +14,34 @@ use super::facts::certificate::{chain_end, in_secret, issuer_chain};
 use super::facts::object::typed;
 use super::output::words::when;
 
-/// As `scheduler backup` writes it.
+/// The file with the jobs, in the format that the command `scheduler backup` writes.
 pub const JOBS: &str = "jobs.backup";
-/// Instead of that, the jobs that `--replace-jobs` has deleted. Each is its length in eight bytes, big-endian, and a
-/// [`job_backup::upstream::Record`].
+/// The file that replaces `JOBS` in the backup that `--replace-jobs` makes of the jobs it deletes. Each job is its
+/// length in eight bytes, big-endian, followed by a [`job_backup::upstream::Record`].
 pub const UPSTREAM_JOBS: &str = "upstream-jobs.records";
-/// The Secret, which `kubectl create` accepts.
+/// The file with the CA's Secret, as a manifest that `kubectl create` accepts.
 pub const CA: &str = "ca.json";
-/// In the format of `sha256sum`.
+/// The file with the checksums, in the format of `sha256sum`.
 pub const SUMS: &str = "SHA256SUMS";
-/// The name of the control plane's namespace. It has no sum, because release 1.19.0 refuses sums of other files.
+/// The file with the name of the control plane's namespace. It has no checksum, because release 1.19.0 rejects a
+/// checksum file that lists any other file than the jobs and the CA.
 pub const ORIGIN: &str = "namespace";
+/// The name of the Secret that holds the CA, and of the ConfigMap with its public certificates.
 pub const SECRET: &str = "dapr-trust-bundle";
-/// Annotation of the scheduler's StatefulSet: when `backup` last saved the jobs. A change of it restarts no pod.
+/// The annotation of the scheduler's StatefulSet that records when `backup` last saved the jobs. Changing it restarts
+/// no pod.
 pub const LAST_BACKUP: &str = "backup.dapr.io/last";
 
+/// What `restore` has to do with the cluster's Secret to restore the CA.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CaStep {
-    /// The cluster has it.
+    /// The Secret already holds the saved CA, so nothing is written.
     Keep,
+    /// The Secret does not exist, and is created.
     Create,
-    /// The Secret exists without a CA.
+    /// The Secret exists but is empty, and is filled.
     Fill,
-    /// The cluster has another one.
+    /// The Secret holds a different CA, which would be overwritten.
     Replace,
 }
 
@@ -70,11 +76,13 @@ pub fn read_sums(text: &str) -> Result<BTreeMap<&'static str, String>, BackupErr
     lines.map(|(at, text)| line(text).ok_or(BackupError::Sums(at + 1))).collect()
 }
 
-/// Upstream's scheduler restarts without end if it finds a schedule that it cannot read.
+/// Whether upstream's scheduler can read a job. That must be checked before a restore, because it crash-loops on a
+/// stored schedule that it cannot parse.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Readable {
     Yes,
-    /// Only if its image has the database of time zones, as upstream's own images do.
+    /// The schedule names a time zone. It is readable only if the scheduler's image has the time zone database, as
+    /// upstream's own images do.
     WithZones,
     No,
 }
@@ -83,7 +91,8 @@ pub fn readable_by_upstream(record: &Record) -> Readable {
     let Some(request) = StoredJob::decode(&*record.job).ok().and_then(|job| job.job) else { return Readable::No };
     let Some(text) = request.schedule else { return Readable::Yes };
     match Schedule::parse(&text) {
-        // The second comes only from an older scheduler of upstream, which accepts it.
+        // `IntervalInTimeZone` is an `@every` schedule with a time zone. Such a job can only come from an older
+        // upstream scheduler, which accepts it.
         Ok(_) | Err(ScheduleError::IntervalInTimeZone(_)) if text.contains("TZ=") => Readable::WithZones,
         Ok(_) => Readable::Yes,
         Err(_) => Readable::No,
@@ -95,13 +104,14 @@ fn issuer_end(secret: &Value) -> Option<Timestamp> {
     chain_end(&issuer_chain(&secret)?, &in_secret(&secret, "ca.crt").unwrap_or_default())
 }
 
-/// The Secret without what ties it to a cluster, and without commands for sentry. Helm's marks stay, so that a release
-/// of the same name adopts it.
+/// The CA's Secret in the form in which it is saved. Fails if it has no readable issuer certificate.
 pub fn saved_ca(secret: &Value) -> Result<Value, BackupError> {
     issuer_end(secret).ok_or(BackupError::NoIssuer)?;
     Ok(portable(secret))
 }
 
+/// Copies the Secret without the metadata that ties it to a cluster, and without annotations that are commands for
+/// sentry. Its labels and Helm's annotations stay, so that a Helm release of the same name adopts it.
 pub fn portable(secret: &Value) -> Value {
     let mut annotations = secret["metadata"]["annotations"].as_object().cloned().unwrap_or_default();
     annotations.retain(|key, _| key.starts_with("meta.helm.sh/") || key.starts_with("helm.sh/"));
@@ -109,9 +119,12 @@ pub fn portable(secret: &Value) -> Value {
     json!({"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "type": secret["type"], "data": secret["data"]})
 }
 
+/// Decides how to restore the `saved` Secret, given the one that is `stored` in the cluster. Fails if the saved issuer
+/// has expired and would not be renewed.
 pub fn ca_step(saved: &Value, stored: Option<&Value>, now: Timestamp) -> Result<CaStep, BackupError> {
     let end = issuer_end(saved).ok_or(BackupError::NoIssuer)?;
-    // Sentry has an expired issuer replaced by the authority that signed it.
+    // An expired issuer is acceptable if it comes from an external authority, because sentry then has that authority
+    // replace it.
     let is_renewed = saved["data"]["external-issuer.json"].is_string();
     match stored.map(|secret| &secret["data"]) {
         Some(data) if *data == saved["data"] => Ok(CaStep::Keep),

@@ -1,11 +1,12 @@
-//! `explain`: the rules of `analyze`, and the pages of the manual.
+//! The texts of the command `explain`, which describes a rule of `analyze` or shows a part of the manual.
 
 pub mod manual;
 
 use rules::Rule;
 use rules::rule::ALL;
 
-/// The text about a rule, a page, a section or the annotations.
+/// Returns the text for a topic. A topic is the code or name of a rule, a page or section of the manual, a reason that
+/// `apps` or `workflows` prints, or a `dapr.io/` annotation, which shows the section on all annotations.
 pub fn topic(topic: &str) -> Result<String, String> {
     Rule::find(topic.trim())
         .map(one)
@@ -21,7 +22,7 @@ pub fn topic(topic: &str) -> Result<String, String> {
         })
 }
 
-/// One line for each rule.
+/// Lists all rules, one per line, with code, severity and title.
 pub fn all() -> String {
     ALL.iter().map(|rule| format!("{}  {:7}  {}", rule.code, rule.severity, rule.title) + "\n").collect()
 }

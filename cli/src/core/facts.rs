@@ -1,5 +1,5 @@
-//! What the plugin has read from a cluster, as plain values: objects, logs, metrics, and the answers of services and
-//! sidecars. `seen` tells why a fact is missing.
+//! What the plugin has read from a cluster, as plain values: objects, logs, metrics, and the answers of control plane
+//! services and sidecars. The module `seen` has the result type that says why a fact could not be read.
 
 pub mod backend;
 pub mod certificate;

@@ -1,5 +1,6 @@
-//! Which app of a namespace may use which Component, and subscribes to which topic, as the resources declare it;
-//! and which of these ways, and which calls between apps, the sidecars have counted.
+//! The data for the map of a namespace in the web UI. It shows what the resources declare: which app may use which
+//! Component, and subscribes to which topic. It also shows which of these links have had traffic, and which apps have
+//! called each other, according to the sidecars' counters.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,29 +14,32 @@ use super::traffic::Kind;
 pub struct Graph {
     pub components: Vec<Node>,
     pub apps: Vec<(String, Health)>,
-    /// Requests, errors and whether they fail now, by the positions of the caller and the callee.
+    /// The calls between apps, keyed by the indexes of caller and callee in `apps`. The value is the number of
+    /// requests, the number of errors, and whether the calls fail now.
     pub calls: BTreeMap<(usize, usize), (f64, f64, bool)>,
     pub topics: Vec<Node>,
-    /// Apps that are left out.
+    /// The number of apps that are left out because of the limit.
     pub more_apps: usize,
 }
 
+/// A Component or a topic on the map.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Node {
     pub name: String,
     /// The type of a Component, or the pub/sub of a topic.
     pub detail: String,
     pub has_error: bool,
-    /// Whether a resource without scopes gives it to all apps.
+    /// Whether the node comes from a resource without scopes, which applies to all apps.
     pub is_for_all: bool,
-    /// Positions in [`Graph::apps`].
+    /// The apps that get this Component or topic, as indexes into [`Graph::apps`].
     pub apps: BTreeSet<usize>,
-    /// Those of them that have used it, and whether that fails now.
+    /// The apps that have actually used it, by the same indexes, each with whether its requests fail now.
     pub users: BTreeMap<usize, bool>,
 }
 
 impl Graph {
-    /// Of the first `most` apps that are wanted. What none of them uses is shown only if no app is left out.
+    /// Builds the graph for the first `most` apps of `wanted`. A Component or topic that none of them gets is included
+    /// only if all apps of the namespace that have pods are drawn.
     pub fn new(survey: &Survey, namespace: &str, wanted: &[&AppHealth], most: usize) -> Self {
         let drawn = &wanted[..wanted.len().min(most)];
         let mut apps: Vec<_> = drawn.iter().map(|app| (app.app_id.clone(), app.health)).collect();
@@ -63,7 +67,7 @@ impl Graph {
             node.is_for_all |= resource.scopes.is_empty();
             node.apps.extend(users);
         }
-        // In the order of their apps, fewer lines cross.
+        // Sort the nodes by the average position of their apps, so that fewer lines cross.
         let [components, topics] = [components, topics].map(|nodes| {
             let mut nodes: Vec<Node> = nodes.into_values().collect();
             nodes.sort_by_key(|node| {

@@ -1,4 +1,6 @@
-//! Jobs and their lateness, from the records that both schedulers show through etcd's API. Their data is dropped.
+//! Decodes jobs and reminders from the records that both upstream's scheduler and this project's expose through the
+//! etcd API, and computes whether each is late. A *tick* is one time at which a job is due. The jobs' payloads are
+//! dropped.
 
 use std::collections::HashMap;
 
@@ -16,13 +18,18 @@ use super::facts::given_up::{self, GivenUp};
 use super::output::view::{Block, Cell, Tone};
 use super::output::words::{count, span, when};
 
+/// The etcd key prefix of job records.
 pub const JOBS: &str = "dapr/jobs/";
+/// The etcd key prefix of the records that count a job's ticks and failed attempts.
 pub const COUNTERS: &str = "dapr/counters/";
-/// The beginning of the actor types for workflows, which go on with `NAMESPACE.APP.` and their purpose.
+/// The prefix of daprd's internal actor types for workflows. A full type is, for example,
+/// `dapr.internal.NAMESPACE.APP.workflow`.
 pub const INTERNAL: &str = "dapr.internal.";
-/// With `WorkflowsFastPath`, each unfinished workflow has this recurring reminder. Its ticks may be dropped.
+/// The name of a recurring reminder that each unfinished workflow has if the feature `WorkflowsFastPath` is on. It is
+/// harmless if its ticks are dropped.
 pub const JANITOR: &str = "new-event-janitor";
-/// A tick stays due while its call runs, and clocks differ.
+/// How long a job may be due before it counts as late. The margin is needed because a tick stays due while its call
+/// runs, and because clocks differ.
 const LATE: SignedDuration = SignedDuration::from_secs(5);
 
 #[derive(Clone, Debug, Serialize)]
@@ -30,14 +37,15 @@ const LATE: SignedDuration = SignedDuration::from_secs(5);
 pub struct Job {
     pub namespace: String,
     pub app_id: String,
-    /// "TYPE/ID" of a reminder's actor.
+    /// For a reminder, its actor as "TYPE/ID". `None` for a job of an app.
     pub actor: Option<String>,
     pub name: String,
     pub schedule: Option<String>,
-    /// The first tick that is not finished. `None` if the schedule cannot be read.
+    /// The time of the next tick that is not finished yet. `None` if the schedule cannot be parsed.
     pub due: Option<Timestamp>,
     pub late: bool,
-    /// daprd has dated `due` back to the start of a workflow, and the scheduler does not tell when it was stored.
+    /// Whether `due` is too early to judge lateness by. daprd dates the steps of a workflow back to the workflow's
+    /// start, and this is set if the scheduler does not report when the step was really stored.
     pub is_backdated: bool,
     pub finished_ticks: u32,
     pub failed_attempts: u32,
@@ -47,33 +55,34 @@ pub struct Job {
 #[serde(rename_all = "camelCase")]
 #[expect(clippy::struct_field_names, reason = "the name in JSON")]
 pub struct Jobs {
-    /// Includes those that were not read.
+    /// The number of matching jobs in the scheduler, including those that were not read because of a limit.
     pub total: usize,
-    /// The one that is due first comes first.
+    /// The jobs that were read, sorted by due time.
     pub jobs: Vec<Job>,
-    /// The latest comes first.
+    /// The jobs for which the scheduler has given up a tick after its last attempt failed, latest failure first.
     pub given_up: Vec<GivenUp>,
-    /// Why more jobs may have been given up.
+    /// Why `given_up` may be incomplete, for example because a replica did not answer.
     pub given_up_not_known: Option<String>,
 }
 
-/// The scheduler's records of the jobs with one prefix.
+/// The scheduler's raw records for the jobs with one key prefix.
 pub struct Records {
     pub jobs: Vec<KeyValue>,
     pub counters: Vec<KeyValue>,
-    /// The number of jobs, of which `jobs` may be a part.
+    /// The number of jobs with the prefix. `jobs` has fewer if the read was limited.
     pub total: usize,
-    /// A time before the counters were read.
+    /// The time just before the counters were read, against which lateness is measured.
     pub now: Timestamp,
 }
 
-/// The beginnings of the keys of all jobs in one namespace, or in all.
+/// The key prefixes that select all jobs and all reminders of one namespace, or of all namespaces for `None`.
 pub fn in_namespace(namespace: Option<&str>) -> Vec<String> {
     let rest = namespace.map(|namespace| format!("{namespace}||")).unwrap_or_default();
     vec![format!("app||{rest}"), format!("actorreminder||{rest}")]
 }
 
-/// The same for an app's jobs, the steps of its workflows, and the reminders of the actor types that it hosts.
+/// The key prefixes that select an app's jobs, the reminders of its workflows, and the reminders of the actor types
+/// that it hosts.
 pub fn of_app<'a>(namespace: &str, app_id: &str, actor_types: impl Iterator<Item = &'a str>) -> Vec<String> {
     let own = actor_types.filter(|name| !name.starts_with(INTERNAL));
     let reminders = own.map(|name| format!("actorreminder||{namespace}||{name}||"));
@@ -94,7 +103,8 @@ fn time(time: prost_types::Timestamp) -> Timestamp {
     Timestamp::new(time.seconds, time.nanos).unwrap_or(Timestamp::MAX)
 }
 
-/// The time by which a job was certainly stored; `None` if no replica has answered.
+/// The earliest time at which a replica knows that the job with this version (its `partition_id`) was already stored.
+/// It is `now` if the job is newer than all that the replicas have noted, and `None` if no replica has answered.
 fn arrival(version: u64, inspections: &[Inspection], now: Timestamp) -> Option<Timestamp> {
     let of_replica = |replica: &Inspection| {
         let noted = replica.arrivals.get(replica.arrivals.partition_point(|arrival| arrival.version < version));
@@ -151,12 +161,13 @@ impl Job {
         Some(self.actor.as_ref()?.split_once('/')?.0)
     }
 
-    /// The app that runs it, if it is a step of a workflow. Another app may have scheduled it.
+    /// For a reminder of a workflow, the ID of the app that runs it. That may differ from `app_id`, the app that
+    /// scheduled it.
     pub fn workflow_app(&self) -> Option<&str> {
         self.actor_type()?.strip_prefix(INTERNAL)?.split('.').nth(1)
     }
 
-    /// Since when it has been due, if that is known.
+    /// The due time, unless it is backdated and so does not tell how long the job has really waited.
     pub fn due_since(&self) -> Option<Timestamp> {
         self.due.filter(|_| !self.is_backdated)
     }
@@ -188,7 +199,8 @@ impl Job {
 }
 
 impl Jobs {
-    /// `inspections`: the answers of the replicas, if they tell more than their records.
+    /// Decodes the records. `inspections` are the replicas' answers about given-up jobs and the times at which jobs
+    /// were stored. It is empty for a scheduler without that API, such as upstream's.
     pub fn new(records: &[Records], inspections: &[Inspection]) -> Self {
         let mut all = Self { given_up: GivenUp::all(inspections), ..Self::default() };
         for Records { jobs, counters, total, now } in records {

@@ -1,4 +1,5 @@
-//! Decisions: what the facts about a cluster mean, and how they are told. Nothing here does I/O or reads a clock.
+//! The plugin's pure logic: it evaluates the facts that were read from a cluster, and builds the output from them.
+//! Nothing here does I/O or reads a clock.
 
 pub mod actors;
 pub mod app;

@@ -5,12 +5,14 @@ use std::net::IpAddr;
 use http::Uri;
 use ipnet::IpNet;
 
-/// `scheme` applies if the text has none.
+/// Parses a URL, adding `scheme` if the text has none.
 pub fn url(text: &str, scheme: &str) -> Option<Uri> {
     if text.contains("://") { text.parse().ok() } else { format!("{scheme}://{text}").parse().ok() }
 }
 
-/// A server without TLS is reached directly, because the client can only ask a proxy for a tunnel.
+/// The proxy for `server` according to `HTTPS_PROXY` and `NO_PROXY`, or `None` for a direct connection. `variable`
+/// looks up an environment variable. A server without TLS is always reached directly, because the client can use a
+/// proxy only as a tunnel.
 pub fn of_environment(server: &Uri, variable: impl Fn(&str) -> Option<String>) -> Option<String> {
     let either = |names: [&str; 2]| names.into_iter().filter_map(&variable).find(|value| !value.is_empty());
     let host = server.host()?.trim_matches(['[', ']']).to_ascii_lowercase();
@@ -20,7 +22,8 @@ pub fn of_environment(server: &Uri, variable: impl Fn(&str) -> Option<String>) -
     either(["HTTPS_PROXY", "https_proxy"]).filter(|_| server.scheme_str() == Some("https") && !is_local && !is_excepted)
 }
 
-/// An entry that cannot be read covers nothing.
+/// Whether one entry of `NO_PROXY` matches the host and port. An entry is `*`, a domain, an IP address or a CIDR range.
+/// A malformed entry matches nothing.
 fn covers(entry: &str, host: &str, port: u16) -> bool {
     let name = entry.strip_suffix(&format!(":{port}")).unwrap_or(entry).trim_matches(['[', ']']);
     let domain = name.strip_prefix("*.").or(name.strip_prefix('.')).unwrap_or(name);

@@ -1,6 +1,7 @@
-//! What the files of a repository are for: which are patches or templates, and which are read by `dapr run`.
+//! Works out how the files that `analyze` finds in a repository are used: which are Kustomize patches, which are
+//! applied to a cluster, and which are read by a self-hosted daprd (`dapr run`).
 //!
-//! All paths here are absolute and [`clean`].
+//! Paths here are absolute and normalized with [`clean`], except for `Manifest::shown`.
 
 pub mod dapr_run;
 pub mod glob;
@@ -15,32 +16,33 @@ use rules::{Object, Usage};
 use self::kustomization::Kustomization;
 pub use self::path::clean;
 
-/// Names of folders that say where their files are used.
+/// Folder names which suggest that the files below them are for Kubernetes.
 const CLUSTER_FOLDERS: [&str; 9] = ["aks", "deploy", "eks", "gke", "helm", "k8s", "kube", "kubernetes", "manifests"];
+/// Folder names which suggest that the files below them are for `dapr run`.
 const SELF_HOSTED_FOLDERS: [&str; 4] = [".dapr", "self-hosted", "selfhosted", "standalone"];
 
-/// A file with objects.
+/// A parsed file with its Kubernetes objects.
 pub struct Manifest {
     pub path: PathBuf,
     /// The path as the user gave it.
     pub shown: PathBuf,
-    /// Whether the user named the file itself. It is then never skipped.
+    /// Whether the user named this file itself, rather than a folder above it. Such a file is never skipped.
     pub is_named: bool,
     pub objects: Vec<Object>,
 }
 
-/// What the flags and the other files say about the manifests.
+/// The evidence about how manifests are used, from command-line flags, kustomizations, scripts and other files.
 #[derive(Default)]
 pub struct Layout {
-    /// Files and folders of `--self-hosted` and `--kubernetes`.
+    /// The files and folders whose usage the user has stated with `--self-hosted` or `--kubernetes`.
     pub stated: BTreeMap<PathBuf, Usage>,
-    /// The key is the folder of the `kustomization.yaml`.
+    /// The kustomizations, keyed by the folder of their `kustomization.yaml`.
     pub kustomizations: BTreeMap<PathBuf, Kustomization>,
-    /// Files and folders that a run file or a Compose file gives to daprd.
+    /// The files and folders that a file for `dapr run -f` or a Docker Compose file passes to daprd.
     pub given_to_daprd: BTreeSet<PathBuf>,
-    /// Folders that a script or a page may give to daprd.
+    /// The folders that a command in a script or Markdown page seems to pass to daprd. This is only a hint.
     pub mentioned: BTreeSet<PathBuf>,
-    /// Files and folders that a script or a page gives to `kubectl apply`.
+    /// The files and folders that a script or Markdown page passes to `kubectl apply`.
     pub applied: BTreeSet<PathBuf>,
 }
 
@@ -60,21 +62,23 @@ impl Layout {
         self.kustomizations.values().flat_map(|found| &found.resources).map(PathBuf::as_path).collect()
     }
 
-    /// Files that are only a part of an object.
+    /// The files that kustomizations use only as patches, and that therefore need not hold complete objects.
     pub fn patches(&self) -> BTreeSet<&Path> {
         let patches = self.kustomizations.values().flat_map(|found| &found.patches).map(PathBuf::as_path);
         let resources = self.resources();
         patches.filter(|path| !resources.contains(path)).collect()
     }
 
-    /// The folders of the kustomizations that are no base or component of another.
+    /// The folders of the top-level kustomizations, which are neither a Kustomize component nor included by another
+    /// kustomization.
     pub fn overlays(&self) -> Vec<&Path> {
         let resources = self.resources();
         let overlays = self.kustomizations.iter().filter(|(_, found)| !found.is_component);
         overlays.map(|(folder, _)| folder.as_path()).filter(|folder| !resources.contains(folder)).collect()
     }
 
-    /// The files and folders of which these overlays are built.
+    /// All files and folders from which the overlays in `open` are built, found recursively and including the overlays
+    /// themselves.
     pub fn parts<'a>(&'a self, mut open: Vec<&'a Path>) -> BTreeSet<&'a Path> {
         let mut parts = BTreeSet::new();
         while let Some(path) = open.pop() {
@@ -86,13 +90,16 @@ impl Layout {
         parts
     }
 
-    /// What a flag says about the file or its nearest folder.
+    /// The usage that the user has stated for this path, or else for the nearest folder above it.
     pub fn stated(&self, path: &Path) -> Option<Usage> {
         path.ancestors().find_map(|path| self.stated.get(path)).copied()
     }
 
-    /// The usage of each manifest. With `guesses`, hints count too. A repository that has folders for `dapr run` may
-    /// have more of them, so there a folder without any sign is uncertain.
+    /// Decides for each manifest, in order, whether it is for Kubernetes or for `dapr run`. With `guesses`, weak hints
+    /// such as folder names count too.
+    ///
+    /// A repository with some folders for `dapr run` may have more than are recognized. So in such a repository, a
+    /// folder without any sign of Kubernetes is classified as uncertain.
     pub fn usages(&self, manifests: &[Manifest], guesses: bool) -> Vec<Usage> {
         let resources = self.resources();
         let folders = |test: &dyn Fn(&Manifest) -> bool| -> BTreeSet<&Path> {

@@ -1,6 +1,8 @@
-//! `restart`: which workloads have an outdated sidecar, which of them may be restarted, and how a restart went.
+//! The decisions of the command `restart`: which workloads have an outdated sidecar, which of them can be restarted
+//! safely, and whether a restart has succeeded.
 //!
-//! What a sidecar should be is the injector's answer to a dry run, so nothing here knows how one is made.
+//! A running sidecar is compared with the one that the injector adds to a new pod in a dry run. So nothing here needs
+//! to know how the injector builds a sidecar.
 
 pub mod controller;
 pub mod plan;

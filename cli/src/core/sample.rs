@@ -1,4 +1,4 @@
-//! Objects for tests.
+//! Sample pods, resources and certificates for the unit tests of `core`.
 
 use jiff::Timestamp;
 use rules::{Inventory, Object};
@@ -16,7 +16,7 @@ pub fn now() -> Timestamp {
     "2026-01-01T12:00:00Z".parse().unwrap()
 }
 
-/// A certificate in PEM that expires in this many days.
+/// A self-signed root certificate in PEM that expires `days` days after `now()`.
 pub fn root(days: i64) -> String {
     root_with(&rcgen::KeyPair::generate().unwrap(), days)
 }
@@ -69,7 +69,7 @@ pub fn survey(objects: impl IntoIterator<Item = Value>) -> Survey {
     Survey::new(inventory, Vec::new())
 }
 
-/// No sidecar has answered, and there are no Events, Services or jobs.
+/// Empty evidence for the health of apps: no sidecar has answered, and there are no Events, Services or jobs.
 pub fn evidence() -> Evidence {
     let (answers, events, services, stopped, surroundings) = Default::default();
     Evidence {
@@ -106,14 +106,15 @@ pub fn shop() -> Survey {
     ])
 }
 
-/// One of ours, whose container of Dapr has this tag and these arguments.
+/// A ready pod that is marked as this project's implementation, and whose Dapr container has this image tag and these
+/// arguments.
 pub fn pod_with(name: &str, tag: &str, arguments: &[&str]) -> Pod {
     let mut pod = pod(name, "cart");
     pod["spec"]["containers"] = json!([{"name": "daprd", "image": format!("daprd:{tag}"), "args": arguments}]);
     Pod { is_ours: true, ..read_pod(&pod) }
 }
 
-/// What sentry publishes after the command `retire` for this root.
+/// The list of retired roots that sentry publishes after `root` has been removed with its command `retire`.
 pub fn retired(root: &super::facts::certificate::Certificate) -> super::facts::certificate::RetiredRoots {
     let config_map = json!({"metadata": {"annotations": {"dapr.io/retired-roots": format!("00,{}", root.key)}}});
     super::facts::certificate::RetiredRoots::of(&serde_json::from_value(config_map).unwrap())

@@ -1,4 +1,5 @@
-//! The page of a resource: its findings, and the apps that get it. Its values are not shown, because they may be secret.
+//! The content of the web page about one Dapr resource: its findings, and the apps that get it. The values in the
+//! resource are not shown, because they may be secret.
 
 use jiff::Timestamp;
 

@@ -22,7 +22,7 @@ pub struct Versions {
 #[derive(Debug, Serialize)]
 pub struct Program {
     name: &'static str,
-    /// The number of pods with each tag.
+    /// The number of pods that run the program, by image tag.
     #[serde(serialize_with = "seen::serialize")]
     pods: Seen<BTreeMap<String, usize>>,
 }

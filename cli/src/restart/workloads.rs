@@ -1,4 +1,5 @@
-//! Reads and restarts workloads, and asks the injector by dry runs.
+//! The Kubernetes requests of the command `restart`: reading workloads and their pods, previewing a new pod in a dry
+//! run, and triggering a rollout.
 
 use k8s_openapi::api::apps::v1::{DaemonSet, Deployment, ReplicaSet, StatefulSet};
 use k8s_openapi::api::core::v1::Pod;
@@ -9,10 +10,12 @@ use crate::core::facts::seen::{Seen, Unseen};
 use crate::core::restart::controller::{Controller, RESTARTED_AT, RESTARTED_BY_PLUGIN};
 use crate::core::restart::target::{Name, Target};
 
-/// Flux removes the fields of other managers that it takes for kubectl, which would restart the workload again.
+/// The field manager for the restart annotations. Flux removes fields whose manager looks like kubectl, which would
+/// restart the workload a second time. It keeps the fields of this manager.
 const FIELD_MANAGER: Option<&str> = Some("flux-client-side-apply");
 
-/// Without their controllers. `labels`: a selector for their pods.
+/// Lists the pods that mention Dapr, grouped by workload. `labels` is a label selector for the pods. The field
+/// `controller` of each result is not filled in yet.
 pub async fn targets(cluster: &Cluster, namespace: Option<&str>, labels: Option<&str>) -> Seen<Vec<Target>> {
     let pods =
         cluster.objects::<Pod>(namespace).with_labels(labels.unwrap_or_default()).mentioning_dapr().list(Some).await?;
@@ -20,7 +23,7 @@ pub async fn targets(cluster: &Cluster, namespace: Option<&str>, labels: Option<
     Ok(Target::all(pods, &sets))
 }
 
-/// `None` for a kind that cannot be restarted.
+/// Reads the named Deployment, StatefulSet or DaemonSet. `None` for any other kind, which cannot be restarted.
 pub async fn controller(cluster: &Cluster, name: &Name) -> Seen<Option<Controller>> {
     let (namespace, object) = (Some(name.namespace.as_str()), &name.object);
     Ok(Some(match name.kind.as_str() {
@@ -31,7 +34,8 @@ pub async fn controller(cluster: &Cluster, name: &Name) -> Seen<Option<Controlle
     }))
 }
 
-/// The controller is read first, so that the pods are no older than its status.
+/// Reads one workload with its pods. The workload is read first, so that the list of pods is at least as recent as its
+/// status.
 pub async fn target(cluster: &Cluster, name: &Name) -> Seen<Target> {
     let controller = controller(cluster, name).await?;
     let all = targets(cluster, Some(&name.namespace), None).await?;
@@ -39,12 +43,12 @@ pub async fn target(cluster: &Cluster, name: &Name) -> Seen<Target> {
     Ok(Target { name: name.clone(), pods, controller })
 }
 
-/// The pod as the API server would create it now, after all webhooks.
+/// Creates a pod of the workload in a dry run, and returns it as the injector and all other webhooks have changed it.
 pub async fn preview(cluster: &Cluster, target: &Target) -> Seen<Pod> {
     cluster.objects::<Pod>(Some(&target.name.namespace)).preview(&target.preview()).await
 }
 
-/// As `kubectl rollout restart` does.
+/// Triggers a rollout by setting annotations in the pod template, as `kubectl rollout restart` does.
 pub async fn restart(cluster: &Cluster, name: &Name) -> Seen<()> {
     let now = jiff::Timestamp::now();
     let annotations = json!({RESTARTED_AT: now, RESTARTED_BY_PLUGIN: now});

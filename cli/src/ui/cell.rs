@@ -1,4 +1,4 @@
-//! The colour and the link of a cell, in tables and in pictures.
+//! The CSS class and the link target of a cell, shared by HTML tables and SVG pictures.
 
 use crate::collection::escaped;
 use crate::core::output::view::Tone;
@@ -13,7 +13,8 @@ pub fn class(tone: Tone) -> Option<&'static str> {
     }
 }
 
-/// `root`: the path of the overview.
+/// Builds the URL path of a page from its segments, which are percent-encoded. `root` is the secret path prefix of all
+/// pages, and ends with a slash.
 pub fn link(root: &str, parts: &[impl AsRef<str>]) -> String {
     root.to_owned() + &parts.iter().map(|part| escaped(part.as_ref())).collect::<Vec<_>>().join("/")
 }

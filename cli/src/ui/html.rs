@@ -1,4 +1,5 @@
-//! Blocks as HTML. The templates escape all text.
+//! Renders the frame of every web page (menu, filters and footer), and renders output blocks (headings, notes and
+//! tables) as HTML. The maud templates escape all text.
 
 use jiff::Timestamp;
 use maud::{DOCTYPE, Markup, html};
@@ -9,9 +10,9 @@ use super::table::table;
 use crate::core::output::view::Block;
 use crate::core::output::words::printable;
 
-/// Seconds after which a page loads itself again.
+/// The interval in seconds at which a page reloads itself.
 const REFRESH: u8 = 30;
-/// The pages in the header, each with its path below the secret address.
+/// The navigation menu: the path of each page, relative to the secret base path, and its title.
 const MENU: [(&str, &str); 9] = [
     ("", "Overview"),
     ("apps", "Apps"),
@@ -25,18 +26,21 @@ const MENU: [(&str, &str); 9] = [
 ];
 
 pub struct Frame<'a> {
+    /// The secret path prefix of all pages.
     pub base: &'a str,
+    /// The URL of the API server, which the footer shows.
     pub server: &'a str,
-    /// The only namespace that the pages may show.
+    /// The namespace to which the pages are restricted; `None` if they may show all.
     pub scope: Option<&'a str>,
     pub title: &'a str,
     pub options: &'a Options,
-    /// The time of the snapshot that the page shows. Other pages refresh themselves.
+    /// For a page that shows a cached snapshot, the time at which that was read. Such a page does not reload itself.
     pub snapshot: Option<Timestamp>,
 }
 
 impl Frame<'_> {
-    /// The filters, and the time of what is shown.
+    /// The toolbar beside the title: the filter form, the time at which the data was read, and a link to pause the
+    /// reloading or to read a snapshot again.
     fn tools(&self, now: Timestamp) -> Markup {
         let options = self.options;
         let toggled = Options { paused: !options.paused, ..options.clone() }.query();
@@ -63,6 +67,7 @@ impl Frame<'_> {
         }
     }
 
+    /// The complete HTML document, with `content` inside the frame.
     pub fn around(&self, content: &Markup, now: Timestamp) -> Markup {
         let lasting = self.options.lasting().query();
         html! {

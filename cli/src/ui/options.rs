@@ -1,4 +1,4 @@
-//! What the query of a page's address chooses.
+//! The query parameters of the web pages, which control filtering, sorting, paging and reloading.
 
 use serde::Deserialize;
 
@@ -7,34 +7,36 @@ use crate::collection::escaped;
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct Options {
-    /// Words that a row must contain.
+    /// The search filter: words that a row must all contain, in any case.
     pub q: String,
-    /// Empty for all.
+    /// The namespace to show; empty for all.
     pub namespace: String,
-    /// The name of a column.
+    /// The name of the column to sort by; empty for the default order.
     pub sort: String,
     pub descending: bool,
-    /// Begins at 0.
+    /// Which page of a long table to show, counted from 0.
     pub page: usize,
-    /// Whether the page does not refresh itself.
+    /// Whether the user has paused the automatic reloading.
     pub paused: bool,
-    /// Asks for a new snapshot of workflows. No link keeps it.
+    /// Requests a fresh read of the workflows instead of the cached snapshot. `query` omits it, so that links do not
+    /// repeat the read.
     pub again: bool,
 }
 
 impl Options {
+    /// Whether a row with these cell texts passes the search filter `q`.
     pub fn accepts(&self, texts: &[&str]) -> bool {
         self.q
             .split_whitespace()
             .all(|word| texts.iter().any(|text| text.to_lowercase().contains(&word.to_lowercase())))
     }
 
-    /// Those that other pages keep.
+    /// The options that carry over when the user navigates to another page: `namespace` and `paused`.
     pub fn lasting(&self) -> Self {
         Self { namespace: self.namespace.clone(), paused: self.paused, ..Self::default() }
     }
 
-    /// With its question mark.
+    /// Encodes the options as a query string, including the leading `?`. Default values are omitted.
     pub fn query(&self) -> String {
         let flag = |is_set: bool| if is_set { "true" } else { "" };
         let page = if self.page > 0 { self.page.to_string() } else { String::new() };

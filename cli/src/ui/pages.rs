@@ -1,4 +1,5 @@
-//! The routes. Each request reads the cluster anew, except for workflows.
+//! The routes and handlers of the web pages. Every request reads the cluster afresh, except for the workflow pages,
+//! which `snapshots` caches.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,10 +25,11 @@ use crate::core::output::view::Block;
 use crate::core::{self, usage};
 use crate::{apps, check, connection, control_plane, health, inventory, jobs};
 
-/// Apps in the picture of a namespace, and pictures on a page.
+/// Max number of apps in the map of one namespace.
 const DRAWN_APPS: usize = 40;
+/// Max number of namespaces whose maps are drawn on one page.
 const PICTURES: usize = 10;
-/// Broken apps on the overview.
+/// Max number of broken apps that the overview lists.
 const BROKEN_APPS: usize = 50;
 const OTHER_NAMESPACE: &str = "These pages do not show this namespace.";
 
@@ -53,7 +55,8 @@ pub fn router(site: Site) -> Router {
         .layer(from_fn_with_state(site, valid_namespace))
 }
 
-/// The namespace of the query becomes a part of paths.
+/// Middleware that answers 404 if the query names an invalid namespace. The name must be checked, because it is
+/// inserted into the paths of requests to the API server.
 async fn valid_namespace(
     State(site): Shared,
     Query(options): Query<Options>,

@@ -1,4 +1,5 @@
-//! A graph as SVG in three columns: Components, apps and topics.
+//! Draws the map of a namespace as SVG. It has three columns of boxes, for Components, apps and topics, with lines for
+//! who uses what and arrows for calls between apps.
 
 use maud::{Markup, html};
 
@@ -6,15 +7,19 @@ use super::cell::{class, link};
 use crate::core::graph::{Graph, Node};
 use crate::core::output::words::{count, printable};
 
+/// Width of a box. All lengths here are in SVG pixels.
 const WIDTH: usize = 230;
 const HEIGHT: usize = 42;
+/// Horizontal space between two columns.
 const GAP: usize = 150;
+/// Vertical space per box in the longest column.
 const ROW: usize = 52;
+/// Space above the boxes, for the column titles.
 const TOP: usize = 28;
-/// Characters that fit into a box.
+/// Max number of characters that fit into a box.
 const LETTERS: usize = 28;
 
-/// The nodes of a column are spread over the whole height.
+/// The layout of one column. Its boxes are spread evenly over the height of the picture.
 #[derive(Clone, Copy)]
 struct Column {
     left: usize,
@@ -23,11 +28,12 @@ struct Column {
 }
 
 impl Column {
+    /// The y coordinate of the centre of the box with the index `at`.
     fn middle(self, at: usize) -> usize {
         TOP + self.height * (2 * at + 1) / (2 * self.nodes)
     }
 
-    /// `detail` is the second line.
+    /// Draws the box with the index `at`, with `name` on its first line and `detail` on its second.
     fn node(self, at: usize, name: &str, detail: &str) -> Markup {
         let (x, y) = (self.left + 12, self.middle(at));
         html! {
@@ -38,7 +44,8 @@ impl Column {
         }
     }
 
-    /// `page`: the link of a node.
+    /// Draws this column's Components or topics, each with lines to its apps in the column `apps`. `page` returns the
+    /// URL to which a box links.
     fn resources(self, nodes: &[Node], apps: Self, page: impl Fn(&Node) -> String) -> Markup {
         let (from, to) =
             if self.left < apps.left { (self.left + WIDTH, apps.left) } else { (self.left, apps.left + WIDTH) };
@@ -54,7 +61,7 @@ impl Column {
         } }
     }
 
-    /// An arc at the right side, from the caller to the callee.
+    /// Draws a call between two apps, given by their indexes, as a curved arrow on the right side of the column.
     fn call(self, (from, to): (usize, usize), title: &str, has_failed: bool) -> Markup {
         let (x, a, b) = (self.left + WIDTH, self.middle(from) + 12, self.middle(to) - 12);
         let bend = x + (40 + 12 * from.abs_diff(to)).min(GAP);
@@ -68,12 +75,13 @@ impl Column {
     }
 }
 
+/// Escapes a label, and shortens it with an ellipsis so that it fits into a box.
 pub fn short(text: &str) -> String {
     let text = printable(text);
     if text.chars().count() > LETTERS { text.chars().take(LETTERS - 1).chain(['…']).collect() } else { text.into() }
 }
 
-/// `root`: the path of the overview.
+/// Draws the whole map. `root` is the secret path prefix of all pages, for the links.
 pub fn draw(graph: &Graph, namespace: &str, root: &str) -> Markup {
     let sizes = [graph.components.len(), graph.apps.len(), graph.topics.len()];
     let height = ROW * sizes.into_iter().max().unwrap_or_default();

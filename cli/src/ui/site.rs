@@ -1,4 +1,4 @@
-//! What all pages share.
+//! The state that all page handlers share, with helpers for their timeouts, their namespace and their responses.
 
 use std::time::Duration;
 
@@ -18,30 +18,36 @@ use crate::core::health::Apps;
 use crate::core::output::view::Block;
 use crate::health::{self, Asked};
 
-/// The time for which a page with many apps begins to ask further sidecars. The health of the rest is not known.
+/// For how long a page starts new requests to sidecars, unless `--timeout` is given. With many apps, the remaining
+/// sidecars are not asked, and their health is shown as not known.
 const ASKING_TIME: Duration = Duration::from_millis(700);
 
 pub struct Site {
     pub cluster: Cluster,
-    /// `None` for all namespaces.
+    /// The namespace to which the pages are restricted; `None` if they may show all.
     pub scope: Option<String>,
+    /// The secret path prefix of all pages.
     pub base: String,
+    /// The value of `--timeout`, which replaces all default timeouts.
     pub timeout: Option<Duration>,
 }
 
 impl Site {
+    /// The cluster with a fresh deadline for one page.
     pub fn cluster(&self) -> Cluster {
         self.cluster.within(self.timeout.unwrap_or(TIME))
     }
 
-    /// For a list that would ask every sidecar.
+    /// Like `cluster`, but stops asking further sidecars after `ASKING_TIME`. This is for pages that would otherwise
+    /// wait for every sidecar.
     pub fn hurried(&self) -> Cluster {
         let mut cluster = self.cluster();
         cluster.asking_time = Some(self.timeout.unwrap_or(ASKING_TIME));
         cluster
     }
 
-    /// For what a page can do without.
+    /// Like `cluster`, but with the short default timeout of `check`. This is for data without which a page can still
+    /// be shown.
     pub fn briefly(&self) -> Cluster {
         self.cluster.within(self.timeout.unwrap_or(CHECK_TIME))
     }
@@ -54,12 +60,14 @@ impl Site {
         health::apps(&self.briefly(), survey, scope, self.asked()).await
     }
 
-    /// The namespace of a list; `None` for all.
+    /// The namespace that a page lists: the one to which the site is restricted, or else the one in the query. `None`
+    /// for all.
     pub fn scope<'a>(&'a self, options: &'a Options) -> Option<&'a str> {
         self.scope.as_deref().or(Some(&*options.namespace).filter(|namespace| !namespace.is_empty()))
     }
 
-    /// Whether it is a name, which may become a part of paths, and the pages may show that namespace.
+    /// Whether the pages may show this namespace. It must also be a valid name, because it is inserted into the paths
+    /// of requests to the API server.
     pub fn shows(&self, namespace: &str) -> bool {
         connection::name(namespace).is_ok() && self.scope.as_ref().is_none_or(|scope| scope == namespace)
     }

@@ -1,4 +1,5 @@
-//! The pages of workflows. They read a store at their first visit and on request, and otherwise show that snapshot.
+//! The web pages about workflows. Reading workflows puts load on the apps' state stores, so a page reads them only on
+//! its first visit and when the user clicks "Read again". Otherwise it shows the cached snapshot.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -20,14 +21,15 @@ use crate::core::output::view::Block;
 use crate::core::workflow::{Filter, Workflows};
 use crate::workflows;
 
-/// The oldest snapshot gives way to a further one.
+/// Max number of cached snapshots. The oldest is evicted to make room for a new one.
 const KEPT: usize = 50;
 
 type Snapshot = (Timestamp, Arc<Result<Workflows>>);
 
 struct Snapshots {
     site: Arc<Site>,
-    /// By namespace, app and instance. It stays locked during a read, so that only one runs at a time.
+    /// The cached snapshots. The key of a list is its namespace, or empty for all, and that of a single instance is its
+    /// namespace, app ID and instance ID. The lock is held during a read, so that only one read runs at a time.
     kept: Mutex<HashMap<Vec<String>, Snapshot>>,
 }
 
@@ -64,7 +66,7 @@ impl Snapshots {
         (time, read): &Snapshot,
         content: impl FnOnce(&Workflows) -> Markup,
     ) -> Response {
-        // Reloading the page that follows reads nothing.
+        // Redirect to the URL without `again`, so that reloading the page does not read the stores once more.
         if options.again {
             return Redirect::to(&options.query()).into_response();
         }

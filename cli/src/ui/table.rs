@@ -1,4 +1,4 @@
-//! Tables as HTML, filtered, sorted and in pages.
+//! Renders a table as HTML, with the filter, sort order and page that the URL's query selects.
 
 use maud::{Markup, html};
 
@@ -7,12 +7,13 @@ use super::options::Options;
 use crate::core::output::view::Cell;
 use crate::core::output::words::printable;
 
-/// Rows of a table on one page.
+/// Max number of table rows on one page.
 const ROWS: usize = 200;
-/// The units of times, in milliseconds.
+/// The suffixes of durations, each with its length in milliseconds.
 const UNITS: [(&str, u64); 5] = [("ms", 1), ("s", 1_000), ("m", 60_000), ("h", 3_600_000), ("d", 86_400_000)];
 
-/// Orders the numbers and times in a text by their values.
+/// The sort key of a cell's text, for natural ordering: numbers and durations compare by value, so `9` sorts before
+/// `10`, and `90s` before `2m`.
 fn order(text: &str) -> Vec<(String, u64)> {
     let (mut key, mut rest) = (Vec::new(), text);
     while !rest.is_empty() {
@@ -26,7 +27,8 @@ fn order(text: &str) -> Vec<(String, u64)> {
     key
 }
 
-/// A phone shows the column's name beside each cell.
+/// Renders one cell. It carries its column's name in `data-column`, which the style sheet shows beside the value on a
+/// narrow screen.
 fn cell(cell: &Cell, column: &str, options: &Options, root: &str) -> Markup {
     let text = printable(&cell.text);
     let is_long = text.len() > 40 || (text.len() > 24 && text.contains(' '));

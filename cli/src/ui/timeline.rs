@@ -1,4 +1,4 @@
-//! The steps of a workflow as bars along its time, in SVG.
+//! Draws the steps of a workflow instance as an SVG timeline, with one horizontal bar per step.
 
 use jiff::Timestamp;
 use maud::{Markup, html};
@@ -8,10 +8,12 @@ use crate::core::output::words::span;
 use crate::core::workflow::Instance;
 use crate::core::workflow::history::Kind;
 
+/// Width of the area for the steps' names, in SVG pixels.
 const LABELS: f64 = 240.0;
+/// Width of the area for the bars, in SVG pixels.
 const BARS: f64 = 700.0;
 const ROW: usize = 22;
-/// A step without a duration stays visible.
+/// Min width of a bar, so that a step without a duration stays visible.
 const NARROWEST: f64 = 4.0;
 
 pub fn draw(instance: &Instance, now: Timestamp) -> Markup {

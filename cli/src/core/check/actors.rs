@@ -1,4 +1,8 @@
-//! Whether an actor can run in two places: the lease, and sidecars that have lost placement.
+//! The checks about whether an actor could run on two hosts at once.
+//!
+//! One finds stranded sidecars, which have lost their connection to placement and may still run actors that have moved.
+//! The other reports on the actor lease, an optional feature that makes a sidecar stop its actors when placement falls
+//! silent.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -15,12 +19,14 @@ use crate::core::output::words::{count, minor_version, some};
 
 const STRANDED: &str = "dapr_operator_stranded_sidecars";
 const WITHDRAWN: &str = "dapr_placement_sidecars_with_withdrawn_lease";
-/// The versions of daprd with which the lease is tested.
+/// The minor versions of daprd with which the actor lease is tested.
 const TESTED: RangeInclusive<(u32, u32)> = (1, 18)..=(1, 19);
-/// A shorter timer of a sidecar stops its actors needlessly, and a longer one outlasts placement's hold.
+/// The safe range of a sidecar's `--actors-disseminate-timeout`, after which its lease expires. With less, it stops its
+/// actors needlessly. With more, it may still run them when placement moves them to another host.
 const TIMERS: RangeInclusive<Duration> = Duration::from_secs(10)..=Duration::from_secs(30);
 
-/// `None` if the operator does not look for them.
+/// Warns of the stranded sidecars in the operator's metrics. `None` if the operator does not look for stranded
+/// sidecars.
 pub fn stranded(operator: &Service) -> Option<Verdict> {
     let watching: Vec<_> = operator.metrics().filter(|(_, metrics)| metrics.declares(STRANDED)).collect();
     let paths = watching.iter().flat_map(|(_, metrics)| {
@@ -41,7 +47,8 @@ pub fn stranded(operator: &Service) -> Option<Verdict> {
     ))
 }
 
-/// Only notes, because `--strict` must still pass where it did. `None` unless our services place actors.
+/// Reports whether the actor lease is on, with advice about it. The status is always ok, so that a setup which passed
+/// `--strict` without this check still does. `None` unless this project's placement or scheduler places the actors.
 pub fn lease(facts: &Facts) -> Option<Verdict> {
     let service = facts.placer()?;
     let switch = if service.role == Role::Placement { "--actor-lease" } else { "--placement-actor-lease" };
@@ -59,6 +66,7 @@ pub fn lease(facts: &Facts) -> Option<Verdict> {
     Some(Verdict::ok(notes.iter().fold("on".to_owned(), |text, note| format!("{text}; note: {note}"))))
 }
 
+/// A note if a replica has stopped giving leases to some sidecars, because theirs expired although they were renewed.
 fn withdrawal_note(service: &Service) -> Option<String> {
     let replicas = service.metrics().filter(|(_, metrics)| metrics.sum(WITHDRAWN) > Some(0.0));
     let names: Vec<_> = replicas.map(|(pod, _)| &pod.name).collect();

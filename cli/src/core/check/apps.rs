@@ -1,4 +1,4 @@
-//! The verdict about the apps, as rows.
+//! Turns the health of the apps into rows of `check`: one summary, and rows for broken apps and for failing requests.
 
 use jiff::Timestamp;
 
@@ -6,10 +6,11 @@ use super::verdict::{Status, Verdict};
 use crate::core::health::{AppHealth, Apps};
 use crate::core::output::words::{count, some};
 
-/// The row about all apps. That of a broken one is `app/NAMESPACE/ID`.
+/// The ID of the row that summarizes all apps.
 pub const ALL: &str = "apps";
+/// The ID prefix of the row about one broken app, whose full ID is `app/NAMESPACE/ID`.
 const ONE: &str = "app/";
-/// Broken apps with a row of their own.
+/// Max number of rows for broken apps, and separately for failures.
 const ROWS: usize = 20;
 const LIST: &str = "kubectl dapr apps --all-namespaces";
 
@@ -41,7 +42,8 @@ pub fn broken(apps: &Apps, now: Timestamp) -> impl Iterator<Item = (String, Verd
     })
 }
 
-/// A row for each failure that the row of a broken app does not tell as well.
+/// One row for each thing that fails now, such as a Component. A fault that affects only one app is left out, because
+/// that app has a row of its own.
 pub fn failures(apps: &Apps) -> impl Iterator<Item = (String, Verdict)> {
     apps.failures.iter().filter(|one| !one.cause.is_fault || one.app_ids.len() > 1).take(ROWS).map(|one| {
         let what =

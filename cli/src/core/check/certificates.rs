@@ -1,4 +1,5 @@
-//! The certificate authority.
+//! The checks of sentry's certificate authority (CA): whether its root and its issuer are usable and when they expire,
+//! and whether sidecars accept its JWT signing key.
 
 use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
@@ -19,23 +20,27 @@ const OWN_CA: &str = "docs/sentry.md#bring-your-own-ca";
 const ROTATION: &str = "docs/sentry.md#a-new-root-without-a-restart";
 const RENEWALS: &str = "docs/external-issuer.md#renewals";
 const MOVING: &str = "docs/external-issuer.md#moving-between-roots";
-/// Sentry has these metrics while its issuer is from an external authority.
+/// The metric with the seconds for which sentry can still sign without a renewal of its issuer. Sentry exports it only
+/// while its issuer comes from an external authority.
 const REMAINING: &str = "dapr_sentry_issuer_remaining_seconds";
+/// The metric with the seconds until such an issuer is due for renewal. It is negative once that time has passed.
 const RENEWAL: &str = "dapr_sentry_issuer_renewal_seconds";
-/// A renewal that takes no longer is not overdue.
+/// How long after its due time a renewal counts as overdue.
 const RENEWAL_GRACE: SignedDuration = SignedDuration::from_mins(1);
 const STORE_VALID: &str = "store a valid CA in the Secret dapr-trust-bundle, for example with `kubectl dapr restore`";
-/// The largest RSA key in a key set that daprd 1.19.1 and later accept.
+/// The largest RSA key, in bits, that daprd 1.19.1 and later accept in a JSON Web Key Set.
 const JWT_KEY_BITS: usize = 4096;
 
 fn sentry_metrics(facts: &Facts) -> impl Iterator<Item = &Metrics> {
     facts.service(Role::Sentry).into_iter().flat_map(Service::metrics).map(|(_, metrics)| metrics)
 }
 
+/// Whether any replica of sentry has a value above zero for this metric.
 fn sentry_shows(facts: &Facts, metric: &str) -> bool {
     sentry_metrics(facts).any(|metrics| metrics.sum(metric).is_some_and(|sum| sum > 0.0))
 }
 
+/// Judges a certificate of the CA by its expiry time `end`. `what` names it in the message, such as "root".
 fn expiry(what: &str, end: Timestamp, facts: &Facts) -> Verdict {
     let time = format!("{}, on {}", when(end, facts.now), end.strftime("%Y-%m-%d"));
     if end <= facts.now {
@@ -56,7 +61,8 @@ fn expiry(what: &str, end: Timestamp, facts: &Facts) -> Verdict {
     }
 }
 
-/// The newest root counts, because the old one stays during and after a rotation.
+/// Checks when the root certificate expires. The root that expires last is used, because the old root stays published
+/// during and after a rotation.
 pub fn root(facts: &Facts) -> Verdict {
     let newest = match &facts.anchors {
         Ok(anchors) => anchors.iter().map(|anchor| anchor.not_after).max(),
@@ -72,8 +78,9 @@ pub fn root(facts: &Facts) -> Verdict {
     )
 }
 
-/// An issuer from an external authority may be short-lived, so it is judged by its renewal. `None` for other issuers,
-/// unless sentry cannot move to an external one.
+/// Checks an issuer that comes from an external authority. Such an issuer may be short-lived, so what counts is whether
+/// it is renewed in time, not when it expires. For any other issuer the result is `None`, unless sentry is trying to
+/// switch to an external one and fails.
 fn external_issuer(facts: &Facts) -> Option<Verdict> {
     let seconds = |name| {
         let least = sentry_metrics(facts).filter_map(|metrics| metrics.sum(name)).reduce(f64::min)?;
@@ -105,7 +112,8 @@ fn external_issuer(facts: &Facts) -> Option<Verdict> {
     })
 }
 
-/// By the Secret if the user may read it, because a sentry with an unusable issuer may not run.
+/// Checks that the issuer is usable, and when it expires. The certificate in the Secret is preferred to sentry's
+/// metrics if the user may read it, because a sentry with an unusable issuer may not be running.
 pub fn issuer(facts: &Facts) -> Verdict {
     let metrics = || sentry_metrics(facts);
     let stored =
@@ -142,7 +150,8 @@ pub fn issuer(facts: &Facts) -> Verdict {
     }
 }
 
-/// `None` if this release's default sidecar accepts the keys of tokens in the ConfigMap, whose items can be renamed.
+/// Warns if the trust bundle's ConfigMap publishes a JWT signing key that is too large for this release's default
+/// sidecar; otherwise `None`. All entries are searched for a key set, because their names are configurable.
 pub fn jwt_key(config_map: &ConfigMap) -> Option<Verdict> {
     let values = config_map.data.as_ref()?.values();
     let sets: Vec<Value> = values.filter_map(|value| serde_json::from_str(value).ok()).collect();

@@ -1,4 +1,5 @@
-//! What Dapr needs of Kubernetes.
+//! The checks of what Dapr needs from Kubernetes: a supported version, the permissions to install it, a usable node,
+//! and a default StorageClass.
 
 use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::api::storage::v1::StorageClass;
@@ -9,10 +10,11 @@ use crate::core::facts::object::{annotation, label, name};
 use crate::core::facts::seen::Seen;
 use crate::core::output::words::{count, minor_version};
 
+/// The oldest supported version of Kubernetes, as major and minor number.
 const OLDEST: (u32, u32) = (1, 30);
 const NEEDS: &str = "docs/install.md#what-it-needs";
 
-/// A kind of object that the chart creates.
+/// A resource that the chart creates, and that the installing user must therefore be allowed to create.
 #[derive(Clone, Copy, Debug)]
 pub struct Right {
     pub group: &'static str,
@@ -31,7 +33,7 @@ pub const RIGHTS: [Right; 8] = [
     Right { group: "", resource: "services", is_namespaced: true },
 ];
 
-/// What only `check --pre` asks.
+/// The facts that only `check --pre` gathers, in addition to those of a plain `check`.
 #[derive(Clone, Debug)]
 pub struct Prerequisites {
     /// The resources of [`RIGHTS`] that the user may not create.

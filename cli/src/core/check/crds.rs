@@ -11,7 +11,7 @@ use crate::core::output::words::{count, items, some, text};
 
 const APPLY: &str = "kubectl apply --server-side --force-conflicts --filename crds.yaml, with the file of the release";
 const UPGRADE: &str = "docs/upgrade.md#to-a-newer-release";
-/// Sidecars of every supported release list these at their start.
+/// The kinds whose CRDs must exist, because the sidecars of every supported release list them at startup.
 const ESSENTIAL: [&str; 5] = ["Component", "Configuration", "HTTPEndpoint", "Resiliency", "Subscription"];
 
 impl Definition {
@@ -23,7 +23,8 @@ impl Definition {
         self.installed.as_ref().err() == Some(&Unseen::Absent)
     }
 
-    /// The versions and fields of the release that the cluster lacks.
+    /// Names the versions and fields of the released CRD that the installed one lacks. If the CRD is not installed,
+    /// that is just its kind.
     fn lacking(&self) -> Vec<String> {
         let Ok(installed) = &self.installed else { return vec![self.kind().into()] };
         let mut lacking = Vec::new();
@@ -41,6 +42,7 @@ impl Definition {
     }
 }
 
+/// Compares two OpenAPI schemas recursively, and adds to `lacking` the path of each field that only `released` has.
 fn compare(released: &Value, installed: &Value, path: &str, lacking: &mut Vec<String>) {
     if installed["x-kubernetes-preserve-unknown-fields"] == true {
         return;
@@ -57,6 +59,7 @@ fn compare(released: &Value, installed: &Value, path: &str, lacking: &mut Vec<St
     }
 }
 
+/// An unknown result if a CRD could not be read, for another reason than that it does not exist.
 fn unreadable(facts: &Facts) -> Option<Verdict> {
     let mut present = facts.definitions.iter().filter(|definition| !definition.is_absent());
     present.find_map(|definition| definition.installed.as_ref().err()).map(Verdict::unknown)
@@ -75,7 +78,7 @@ pub fn installed(facts: &Facts) -> Verdict {
         return Verdict::failed(format!("there is no CRD for {}", absent.join(", ")), APPLY, UPGRADE);
     }
     let lacking = lacking(facts);
-    // Upstream's CRDs fit upstream's operator.
+    // Missing fields matter only with this project's operator. Upstream's operator works with upstream's CRDs.
     if !lacking.is_empty() && facts.service(Role::Operator).is_some_and(Service::is_ours) {
         let message = format!("the CRDs are older than this release, and lack {}", some(lacking));
         return Verdict::warning(message, APPLY, UPGRADE);

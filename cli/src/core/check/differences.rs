@@ -1,4 +1,5 @@
-//! Finds what works with upstream's control plane, and would notice a difference of this one.
+//! The checks of `check --pre` before a move from upstream's control plane to this one. Each looks for a setup that
+//! works with upstream, and would behave differently afterwards. `docs/differences.md` lists the differences.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -24,20 +25,22 @@ const DIFFERENCES: &str = "docs/differences.md";
 const FROM_UPSTREAM: &str = "docs/upgrade.md#from-upstreams-chart";
 const TAKEOVER: &str = "docs/scheduler.md#coming-from-upstreams-scheduler";
 
-/// The objects as the API server has them. Dapr's are JSON, because upstream's CRDs admit other fields.
+/// The cluster objects that these checks inspect. Dapr's resources are kept as JSON, because upstream's CRDs allow
+/// other fields than this project's types.
 #[derive(Clone, Debug, Default)]
 pub struct Setup {
-    /// Those with an annotation of Dapr, also of the control plane.
+    /// All pods with a `dapr.io/` annotation, including those of the control plane.
     pub pods: Vec<k8s::Pod>,
     pub namespaces: Vec<k8s::Namespace>,
     /// The WorkflowAccessPolicies of all namespaces; none if their CRD is missing.
     pub policies: Vec<Value>,
     /// The Subscriptions of all namespaces.
     pub subscriptions: Vec<Value>,
-    /// The Configuration `daprsystem`.
+    /// The control plane's Configuration `daprsystem`; null if it does not exist.
     pub system: Value,
-    /// Those beside the control plane.
+    /// The ResourceQuotas in the control plane's namespace.
     pub quotas: Vec<k8s::ResourceQuota>,
+    /// The LimitRanges in the control plane's namespace.
     pub ranges: Vec<k8s::LimitRange>,
     /// The scheduler's PersistentVolumeClaims.
     pub claims: Vec<k8s::PersistentVolumeClaim>,
@@ -45,7 +48,7 @@ pub struct Setup {
     pub trust_bundle: k8s::ConfigMap,
 }
 
-/// A row for each difference that matters here, by its id.
+/// Returns the row ID and the result for each difference that affects this cluster, or a single ok row if none does.
 pub fn find(setup: &Setup, facts: &Facts) -> Vec<(&'static str, Verdict)> {
     let (services, apps): (Vec<_>, Vec<_>) = setup.pods.iter().partition(|pod| !service_of(pod).is_empty());
     let services: Vec<_> = services.into_iter().filter(|pod| namespace(&pod.metadata) == facts.namespace).collect();
@@ -79,11 +82,12 @@ fn is_enabled(pod: &k8s::Pod) -> bool {
     annotation(&pod.metadata, key::ENABLED.key).eq_ignore_ascii_case("true")
 }
 
+/// The name of the control plane service that the pod runs; empty for the pod of an app.
 fn service_of(pod: &k8s::Pod) -> &str {
     annotation(&pod.metadata, "dapr.io/control-plane")
 }
 
-/// The names of these objects; `None` if there is none.
+/// Lists the objects' names for a message, such as "shop/a, shop/b". `None` if there are no objects.
 fn listed<'a>(objects: impl IntoIterator<Item = &'a ObjectMeta>) -> Option<String> {
     let path = |object: &ObjectMeta| {
         let parts = object.namespace.iter().chain(&object.name);
@@ -93,13 +97,17 @@ fn listed<'a>(objects: impl IntoIterator<Item = &'a ObjectMeta>) -> Option<Strin
     (!names.is_empty()).then(|| some(names))
 }
 
-/// The same for the pods that match.
+/// Lists the names of the pods that match, for a message. `None` if none matches.
 fn named(pods: &[&k8s::Pod], matches: impl Fn(&k8s::Pod, &PodSpec) -> bool) -> Option<String> {
     let matching = pods.iter().filter(|pod| pod.spec.as_ref().is_some_and(|spec| matches(pod, spec)));
     listed(matching.map(|pod| &pod.metadata))
 }
 
-/// A field that a webhook adds has no manager. The API server does not call a webhook again that it has skipped.
+/// Warns of pods that got `dapr.io/enabled` from another mutating webhook. They are recognized by `managedFields`,
+/// where a field added by a webhook has no manager.
+///
+/// By default this project's injector is called only for pods that already have the annotation, and the API server does
+/// not go back to a webhook that it has skipped. So such pods may get no sidecar.
 fn late_annotation(apps: &[&k8s::Pod]) -> Option<Verdict> {
     let pods = named(apps, |pod, _| {
         let managers = pod.metadata.managed_fields.as_deref().unwrap_or_default();
@@ -111,6 +119,8 @@ fn late_annotation(apps: &[&k8s::Pod]) -> Option<Verdict> {
     Some(Verdict::warning(message, "set dapr_sidecar_injector.webhookOnlyAnnotatedPods=false", DIFFERENCES))
 }
 
+/// Warns of pods with a native sidecar and several containers. The containers will wait for the sidecar to start, which
+/// deadlocks if the sidecar needs one of them.
 fn native_sidecars(apps: &[&k8s::Pod]) -> Option<Verdict> {
     let threshold = key::STARTUP_THRESHOLD.key;
     let pods = named(apps, |pod, spec| {
@@ -124,6 +134,8 @@ fn native_sidecars(apps: &[&k8s::Pod]) -> Option<Verdict> {
     ))
 }
 
+/// Warns if several workloads share an app ID. The app's Service will stay with one of them, whereas upstream points it
+/// to the one that changed last.
 fn shared_app_ids(apps: &[&k8s::Pod]) -> Option<Verdict> {
     let mut workloads = BTreeMap::<_, BTreeSet<&str>>::new();
     for pod in apps.iter().filter(|pod| is_enabled(pod)) {
@@ -145,6 +157,7 @@ fn shared_app_ids(apps: &[&k8s::Pod]) -> Option<Verdict> {
     (!workloads.is_empty()).then(|| Verdict::warning(message, fix, "docs/operator.md#services"))
 }
 
+/// Warns of sidecars without a version in their image tag, in namespaces where a WorkflowAccessPolicy uses `requires`.
 fn untagged_sidecars(apps: &[&k8s::Pod], policies: &[Value]) -> Option<Verdict> {
     let conditional = policies.iter().filter(|policy| policy["spec"].to_string().contains("\"requires\":"));
     let namespaces: BTreeSet<_> = conditional.map(|policy| text(&policy["metadata"]["namespace"])).collect();
@@ -156,7 +169,8 @@ fn untagged_sidecars(apps: &[&k8s::Pod], policies: &[Value]) -> Option<Verdict> 
     Some(Verdict::warning(message, "give the image its version as tag", "docs/operator.md#workflow-access-policies"))
 }
 
-/// Upstream's injector gives this user to a sidecar with `SSL_CERT_DIR`.
+/// Whether the sidecar was given its own certificates through `SSL_CERT_DIR`. That shows in the Windows user
+/// `ContainerAdministrator`, which upstream's injector sets for such a sidecar.
 fn brings_certificates(spec: &PodSpec) -> bool {
     let context = container_named(spec, SIDECAR_NAME).and_then(|sidecar| sidecar.security_context.as_ref());
     let user = context.and_then(|context| context.windows_options.as_ref()?.run_as_user_name.as_deref());
@@ -167,7 +181,9 @@ fn is_for_linux(spec: &PodSpec) -> bool {
     spec.node_selector.as_ref().and_then(|labels| labels.get("kubernetes.io/os")).is_some_and(|os| os == "linux")
 }
 
-/// Of upstream's images only that for Windows has an entry point, which installs certificates.
+/// Warns of pods that may run on Windows, use `SSL_CERT_DIR`, and have a toleration without a key. Their sidecars will
+/// get an explicit `command`, which skips the entry point of upstream's Windows image, and that entry point installs
+/// the certificates. Upstream's other images have no entry point.
 fn entry_point(apps: &[&k8s::Pod]) -> Option<Verdict> {
     let pods = named(apps, |_, spec| {
         let tolerates_all = |it: &k8s::Toleration| {
@@ -179,13 +195,16 @@ fn entry_point(apps: &[&k8s::Pod]) -> Option<Verdict> {
     Some(Verdict::warning(message, "give each toleration of these pods a key", DIFFERENCES))
 }
 
+/// Warns of Linux pods whose sidecar uses `SSL_CERT_DIR`. It will no longer be allowed to run as root or to write to
+/// its image.
 fn security_context(apps: &[&k8s::Pod]) -> Option<Verdict> {
     let pods = named(apps, |_, spec| brings_certificates(spec) && is_for_linux(spec))?;
     let message = format!("SSL_CERT_DIR will no longer let the sidecars of {pods} run as root or write to their image");
     Some(Verdict::warning(message, "mount a volume where they write, and use an image without root", DIFFERENCES))
 }
 
-/// Upstream's CRD drops the field, so only the copy that kubectl keeps of the manifest has it.
+/// Warns of Subscriptions with `spec.scopes`, which upstream ignores and this control plane honours. Upstream's CRD
+/// drops that field, so it is found only in kubectl's `last-applied-configuration` annotation.
 fn ignored_scopes(subscriptions: &[Value]) -> Option<Verdict> {
     let has_ignored_scopes = |subscription: &&Value| {
         let applied = &subscription["metadata"]["annotations"]["kubectl.kubernetes.io/last-applied-configuration"];
@@ -238,11 +257,12 @@ fn lifetimes(system: &Value) -> Option<Verdict> {
     })
 }
 
-/// That of a service of the control plane.
+/// The main container of a control plane pod.
 fn container(pod: &k8s::Pod) -> Option<&k8s::Container> {
     pod.spec.as_ref()?.containers.iter().find(|container| container.name.starts_with("dapr-"))
 }
 
+/// Warns if control plane pods reach the API server through `HTTPS_PROXY`, which this control plane ignores.
 fn proxy(services: &[&k8s::Pod]) -> Option<Verdict> {
     let pods = named(services, |pod, _| {
         let variables = container(pod).and_then(|container| container.env.as_deref()).unwrap_or_default();
@@ -253,6 +273,7 @@ fn proxy(services: &[&k8s::Pod]) -> Option<Verdict> {
     Some(Verdict::warning(message, "allow them a direct connection", DIFFERENCES))
 }
 
+/// Warns if the control plane's images come from a registry mirror, which needs another Helm value with this chart.
 fn mirror(services: &[&k8s::Pod]) -> Option<Verdict> {
     let is_public = |image: &&str| ["ghcr.io/", "docker.io/", "daprio/"].iter().any(|start| image.starts_with(start));
     let image = services.iter().filter_map(|pod| container(pod)?.image.as_deref()).find(|image| !is_public(image))?;
@@ -260,6 +281,7 @@ fn mirror(services: &[&k8s::Pod]) -> Option<Verdict> {
     Some(Verdict::warning(message, "copy its images there, and set global.controlPlane.registry", FROM_UPSTREAM))
 }
 
+/// Warns of ResourceQuotas and LimitRanges that may reject the default CPU and memory requests of this control plane.
 fn requests(services: &[&k8s::Pod], setup: &Setup) -> Option<Verdict> {
     services.first()?;
     let limits_them = |spec: Value| ["cpu\"", "memory\""].iter().any(|name| spec.to_string().contains(name));
@@ -289,7 +311,8 @@ fn jobs_in_memory(services: &[&k8s::Pod]) -> Option<Verdict> {
     (!is_external && !has_volume).then(|| Verdict::warning(message, fix, TAKEOVER))
 }
 
-/// The size of etcd's data includes old revisions, so the jobs may fit all the same.
+/// Warns if the jobs of upstream's scheduler may be too large to be taken over: if etcd's data exceeds a third of a
+/// scheduler's volume, or a quarter of its memory limit. That size includes old revisions, so the jobs may still fit.
 fn room_for_takeover(services: &[&k8s::Pod], claims: &[k8s::PersistentVolumeClaim], facts: &Facts) -> Option<Verdict> {
     let mut metrics = facts.service(Role::Scheduler).into_iter().flat_map(Service::metrics);
     let used = metrics.find_map(|(_, metrics)| metrics.sum("etcd_mvcc_db_total_size_in_use_in_bytes"))?;

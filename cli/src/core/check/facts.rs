@@ -1,4 +1,5 @@
-//! What the checks know about the cluster.
+//! The input of the command `check`: the facts that were read from the cluster, and helpers to look up a service in
+//! them.
 
 use jiff::Timestamp;
 use k8s_openapi::api::admissionregistration::v1::MutatingWebhookConfiguration;
@@ -14,33 +15,35 @@ use crate::core::facts::role::{PLACES_ACTORS, Role};
 use crate::core::facts::seen::Seen;
 use crate::core::facts::service::Service;
 
-/// All that `check` has asked the cluster.
+/// Everything that `check` has read from the cluster. The checks are computed from these facts alone.
 #[derive(Clone, Debug)]
 pub struct Facts {
     pub now: Timestamp,
     /// The namespace of the control plane.
     pub namespace: String,
+    /// The version of the API server.
     pub kubernetes: String,
     pub definitions: Vec<Definition>,
-    /// One for each role.
+    /// The state of each of the five control plane services, including those that are not installed.
     pub services: Seen<Vec<Service>>,
-    /// Those in the namespace of the control plane.
+    /// The EndpointSlices in the control plane's namespace.
     pub endpoint_slices: Seen<Vec<EndpointSlice>>,
-    /// Its MutatingWebhookConfiguration, which explains a failed probe.
+    /// The injector's MutatingWebhookConfiguration, which helps to explain a failed `injection` probe.
     pub injector_webhook: Seen<MutatingWebhookConfiguration>,
     pub injection: Probe,
-    /// A dry run of a Subscription in the version in which it is not stored.
+    /// The result of a dry run of a `v1alpha1` Subscription. That is not the stored version, so the API server has to
+    /// call the conversion webhook.
     pub conversion: Seen<()>,
     pub anchors: Seen<Vec<Certificate>>,
     pub retired_roots: RetiredRoots,
     pub issuer_chain: Seen<Vec<Certificate>>,
-    /// The CronJob that the chart has if backups are scheduled.
+    /// The CronJob for scheduled backups, which the chart creates only if they are enabled.
     pub backups: Seen<CronJob>,
-    /// Those beside the control plane; none if they cannot be read.
+    /// The PodDisruptionBudgets in the control plane's namespace; empty if they cannot be read.
     pub budgets: Vec<PodDisruptionBudget>,
-    /// The Jobs of the chart's hooks, as far as they can be listed.
+    /// The Jobs of the chart's upgrade hooks; empty if they cannot be read.
     pub hooks: Vec<Job>,
-    /// The warnings about the values in Helm's notes; empty if they cannot be read.
+    /// The chart's warnings about the Helm values, as Helm's notes show them; empty if they cannot be read.
     pub chart_warnings: String,
     /// The pods of all apps.
     pub pods: Seen<Vec<Pod>>,
@@ -53,13 +56,15 @@ impl Facts {
         self.services.as_ref().ok()?.iter().find(|service| service.role == role)
     }
 
-    /// The service that places actors, if it is ours.
+    /// The service that places actors: placement, or else a scheduler with placement enabled. `None` unless it is this
+    /// project's implementation.
     pub(super) fn placer(&self) -> Option<&Service> {
         let of = |role| self.service(role).filter(|service| service.wanted.is_some() && service.is_ours());
         of(Role::Placement).or_else(|| of(Role::Scheduler).filter(|scheduler| scheduler.has_switch(PLACES_ACTORS)))
     }
 
-    /// Judges a service; `None` if it is not installed.
+    /// Runs the check `judge` on a service. Returns `None` if the service is not installed, and an unknown status if
+    /// the services could not be read.
     pub(super) fn of_service(&self, role: Role, judge: impl FnOnce(&Service) -> Option<Verdict>) -> Option<Verdict> {
         match &self.services {
             Err(reason) => Some(Verdict::unknown(reason)),
@@ -72,19 +77,21 @@ impl Facts {
     }
 }
 
-/// A CRD as JSON, because its schema is compared field by field, in the order in which it is written.
+/// One CRD, as this release ships it and as the cluster has it. Both are JSON, because their schemas are compared field
+/// by field, in the order in which they are written.
 #[derive(Clone, Debug)]
 pub struct Definition {
     pub released: Value,
     pub installed: Seen<Value>,
 }
 
-/// A dry run of a pod, for which the API server must call the injector.
+/// The result of testing the injector's webhook with a dry run of a pod.
 #[derive(Clone, Debug)]
 pub struct Probe {
     pub namespace: String,
-    /// The API server accepts the pod also if the call fails.
+    /// The API server's answer. Success alone proves nothing, because the pod is also accepted if the call to the
+    /// webhook fails.
     pub answer: Seen<()>,
-    /// Whether the injector counted a request meanwhile.
+    /// Whether the injector's request counter rose during a dry run, which shows that the API server reached it.
     pub was_counted: Seen<bool>,
 }

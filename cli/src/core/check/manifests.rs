@@ -1,4 +1,6 @@
-//! Compares rendered manifests with what the running sidecars rely on, which a sidecar keeps until its pod is replaced.
+//! The checks of `check --pre --filename`. They compare the rendered manifests of the chart with what the running
+//! sidecars rely on, such as the trust domain, the CA and the addresses of Services. A sidecar keeps those settings
+//! until its pod is replaced, so changing them would cut it off.
 
 use std::collections::BTreeSet;
 
@@ -22,12 +24,14 @@ const BUNDLE: &str = "dapr-trust-bundle";
 const ADDRESSES: [&str; 4] =
     ["--control-plane-address", "--sentry-address", "--placement-host-address", "--scheduler-host-address"];
 
-/// The objects that a tool is about to apply.
+/// The rendered objects of the chart, which a tool such as Argo CD is about to apply.
 #[derive(Debug)]
 pub struct Manifests(Vec<Value>);
 
 impl Manifests {
-    /// Fails unless the documents have a control plane whose workloads can be read. The error continues a sentence.
+    /// Collects the objects from parsed YAML documents. Fails unless they include sentry's workload, and the pod
+    /// templates of all control plane workloads can be parsed. The error text is meant to follow the file's name, as in
+    /// "FILE is empty".
     pub fn new(documents: Vec<Value>) -> Result<Self, String> {
         let objects = documents.into_iter().flat_map(|mut document| match document.get_mut("items").map(Value::take) {
             Some(Value::Array(items)) => items,
@@ -69,7 +73,8 @@ impl Manifests {
         self.pod(role)?.container?.flag(name).map(String::from)
     }
 
-    /// A row for each change that would cut pods off, by its id.
+    /// Returns the row ID and the result for each change that would harm running pods, or a single ok row if there is
+    /// none.
     pub(super) fn changes(&self, facts: &Facts) -> Vec<(&'static str, Verdict)> {
         if let Err(reason) = facts.pods.as_ref().and(facts.endpoint_slices.as_ref()) {
             return vec![("manifests", Verdict::unknown(reason))];
@@ -94,6 +99,7 @@ impl Manifests {
     }
 }
 
+/// The change from the running installation (`facts`) to the new manifests (`to`).
 struct Change<'a> {
     to: &'a Manifests,
     facts: &'a Facts,
@@ -104,7 +110,7 @@ impl<'a> Change<'a> {
         self.facts.pods.iter().flatten().filter_map(|pod| Some((pod, pod.container.as_ref()?)))
     }
 
-    /// "2 pods (a, b)"; `None` if there is none.
+    /// Lists the pods whose sidecar is affected, as in "2 pods (shop/a, shop/b)". `None` if there are none.
     fn pods(&self, is_affected: impl Fn(&'a Pod, &'a Container) -> bool) -> Option<String> {
         let pods: Vec<_> =
             self.sidecars().filter(|(pod, it)| is_affected(pod, it)).map(|(pod, _)| pod.path()).collect();
@@ -144,14 +150,16 @@ impl<'a> Change<'a> {
         Some(Verdict::failed(message, "put the current CA into dapr_sentry.tls, or leave those values out", LINK))
     }
 
-    /// Another tool may well supply the Secret.
+    /// Notes that the manifests lack the CA's Secret, so that a GitOps tool may prune it. This is only a note, because
+    /// another tool may well supply the Secret.
     fn pruned_ca(&self) -> Option<Verdict> {
         let message = format!("they lack the Secret {BUNDLE}, so a tool that has applied it before may prune the CA");
         let fix = "keep the Secret from being pruned, or leave out dapr_sentry.tls.external";
         self.to.get("Secret", BUNDLE).is_none().then(|| Verdict::note(&message, fix, "docs/gitops.md#pruning"))
     }
 
-    /// The Services that a sidecar dials, that exist now, and that would lack its port.
+    /// The control plane Services that this sidecar connects to and would lose, each with the port. They exist now, but
+    /// the manifests lack the Service or that port.
     fn lost(&self, daprd: &'a Container) -> impl Iterator<Item = (&'a str, u16)> {
         let addresses = ADDRESSES.into_iter().filter_map(|flag| daprd.flag(flag)).flat_map(|list| list.split(','));
         addresses.filter_map(|address| {
@@ -183,7 +191,8 @@ impl<'a> Change<'a> {
         ))
     }
 
-    /// Kubernetes refuses a StatefulSet with other claims, after the rest has been applied.
+    /// Fails if the size in the volume claim template of the service's StatefulSet changes. Kubernetes rejects such an
+    /// update, but only after the other manifests have been applied.
     fn volumes(&self, role: Role) -> Option<Verdict> {
         let old = json!(self.facts.service(role).filter(|it| it.wanted.is_some())?.claims);
         let [old, new] = [&old, &self.to.workload(role)?["spec"]["volumeClaimTemplates"]]
@@ -195,7 +204,8 @@ impl<'a> Change<'a> {
         differs.then(|| Verdict::failed(message, fix, "docs/gitops.md#argo-cd"))
     }
 
-    /// The last writes of upstream's scheduler may be on only two of its three volumes.
+    /// Fails if the manifests replace upstream's scheduler with this project's, and change the number of replicas in
+    /// the same step. That could lose jobs, because upstream's last writes may be on only two of its three volumes.
     fn jobs(&self) -> Option<Verdict> {
         let old = self.facts.service(Role::Scheduler).filter(|it| !it.replicas.is_empty() && !it.is_ours())?.wanted?;
         let new = &self.to.workload(Role::Scheduler)?["spec"]["replicas"];

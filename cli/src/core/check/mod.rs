@@ -1,4 +1,5 @@
-//! `check`: one row for each thing that must hold, with the cause and the fix if it does not.
+//! The report of the command `check`. It has one row for each check, with a status and a message, and with a fix if
+//! something is wrong. The submodules compute the rows from the facts gathered about the cluster.
 
 mod actors;
 mod apps;
@@ -41,7 +42,7 @@ pub use webhooks::is_settling;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Row {
-    /// Stays the same in later releases.
+    /// The name of the check, such as `placement-quorum`. It is stable across releases.
     pub id: String,
     #[serde(flatten)]
     pub verdict: Verdict,
@@ -53,7 +54,7 @@ pub struct Report {
 }
 
 impl Row {
-    /// Its ID, which leads to the page about its subject.
+    /// The row's ID as a table cell, linked to the web page about the check's subject.
     fn cell(&self) -> Cell {
         let page: &[&str] = match self.id.as_str() {
             "apps" | "sidecars-injected" | "sidecars-running" | "sidecar-versions" | "sidecar-patches" => &["apps"],
@@ -68,7 +69,7 @@ impl Row {
 }
 
 impl Report {
-    /// Whether an installed control plane is healthy.
+    /// Runs the checks of plain `check`, which tell whether the installed control plane is healthy.
     pub fn health(facts: &Facts) -> Self {
         let mut report = Self::default();
         report.add("kubernetes", cluster::version(&facts.kubernetes));
@@ -90,7 +91,8 @@ impl Report {
         self
     }
 
-    /// Whether this release can be installed, or replace the installed one.
+    /// Runs the checks of `check --pre`, which tell whether this release can be installed, or can replace the installed
+    /// one.
     pub fn readiness(facts: &Facts, prerequisites: &Prerequisites) -> Self {
         let mut report = Self::default();
         report.add("kubernetes", cluster::version(&facts.kubernetes));
@@ -111,7 +113,8 @@ impl Report {
         report
     }
 
-    /// Adds what these manifests would do to the running pods.
+    /// Adds the rows for `check --pre --filename`: how applying the rendered manifests would affect the running pods,
+    /// and the chart's warnings in them.
     pub fn with_changes(mut self, manifests: Option<&Manifests>, facts: &Facts) -> Self {
         for (id, verdict) in manifests.filter(|_| !facts.lacks_control_plane()).iter().flat_map(|it| it.changes(facts))
         {
@@ -168,12 +171,15 @@ impl Report {
         self.checks.extend(verdict.into().map(|verdict| Row { id: id.into(), verdict }));
     }
 
-    /// Whether even the control plane was not seen, so that the lack of failures means nothing.
+    /// Whether even the operator could not be checked. The control plane was then not visible to the user, and the
+    /// absence of failures means nothing.
     pub fn is_blind(&self) -> bool {
         self.checks.iter().any(|row| row.id == Role::Operator.name() && row.verdict.status == Status::Unknown)
     }
 
-    /// The apps need more rights and time than the other checks, and do not fail a setup that has passed without them.
+    /// Whether the report passes `--strict`, for which every row must be ok. The one exception is an unknown status of
+    /// the row `apps`: that check needs more permissions and time than the others, and must not fail a setup that
+    /// passes without it.
     pub fn passes_strictly(&self) -> bool {
         let is_excused = |row: &Row| row.id == apps::ALL && row.verdict.status == Status::Unknown;
         self.checks.iter().all(|row| row.verdict.status == Status::Ok || is_excused(row))
@@ -183,7 +189,7 @@ impl Report {
         self.checks.iter().filter(|row| row.verdict.status == status).count()
     }
 
-    /// "20 ok, 1 failed".
+    /// The number of rows with each status, worst first, such as "1 failed, 20 ok".
     pub fn summary(&self) -> Cell {
         let kinds = [
             (Status::Failed, "failed"),
@@ -199,7 +205,8 @@ impl Report {
     pub fn text(&self, colours: Colours) -> String {
         let width = self.general().map(|row| row.id.len()).max().unwrap_or_default();
         let mut out = String::new();
-        // Whoever may see only a namespace lacks the rights for most rows.
+        // A user who may see only one namespace lacks the permissions for most checks, so those rows are folded into
+        // one.
         let is_folded = |row: &&Row| self.is_blind() && row.verdict.message.starts_with("not checked: you may not");
         let (folded, rows): (Vec<_>, Vec<_>) = self.checks.iter().partition(is_folded);
         let folded =
@@ -218,12 +225,13 @@ impl Report {
         out + "\n" + &colours.paint(&summary.text, summary.tone) + "\n"
     }
 
-    /// The rows that are not about a single app or failure.
+    /// The rows that are not about a single app or a single failure of apps. The IDs of those contain a slash.
     fn general(&self) -> impl Iterator<Item = &Row> {
         self.checks.iter().filter(|row| !row.id.contains('/'))
     }
 
-    /// What needs attention comes first. `apps`: the blocks that replace the rows about single apps.
+    /// The report for the web overview, with the checks that need attention before those that passed. `apps` is shown
+    /// above them, in place of the rows about single apps.
     pub fn view(&self, apps: Vec<Block>) -> Vec<Block> {
         let (good, others): (Vec<_>, Vec<_>) = self.general().partition(|row| row.verdict.status == Status::Ok);
         let cells = |row: &Row| vec![row.verdict.status.cell(), row.cell(), (&row.verdict.message).into()];

@@ -1,4 +1,5 @@
-//! What this release knows about upstream's patches of daprd.
+//! What this release knows about upstream's patch releases of daprd: the newest ones, and those that fix
+//! vulnerabilities. The list is compiled in from the chart.
 
 use std::sync::LazyLock;
 
@@ -13,7 +14,7 @@ use super::verdict::Verdict;
 const LIST: &str = include_str!("../../../../charts/dapr/files/safe-sidecars.yaml");
 const MONTH: SignedDuration = SignedDuration::from_hours(31 * 24);
 
-/// The chart's list, whose comments describe the fields.
+/// The parsed content of the chart's `files/safe-sidecars.yaml`, whose comments describe the fields.
 pub static KNOWN: LazyLock<Patches> =
     LazyLock::new(|| serde_yaml::from_str(LIST).expect("every test of `check` reads this list"));
 
@@ -27,7 +28,8 @@ pub struct Patches {
 }
 
 impl Patches {
-    /// Always ok, because `--strict` must not begin to fail as time passes.
+    /// The row that names the newest known patches, with a note if that knowledge is over a month old. Its status is
+    /// always ok, because `--strict` must not begin to fail just because time passes.
     pub fn verdict(&self, now: Timestamp) -> Verdict {
         let Self { date, advisories, newest, .. } = self;
         let known = format!("on {date} the newest patches of daprd were {}", newest.join(", "));
@@ -37,7 +39,7 @@ impl Patches {
         Verdict::ok(format!("{known}{}; advisories: {advisories}", if is_old { note } else { "" }))
     }
 
-    /// The oldest later version without published vulnerabilities, if this one has some.
+    /// If this version of daprd has published vulnerabilities, returns the oldest later version that fixes them.
     pub fn remedy(&self, version: &str) -> Option<Remedy<'_>> {
         let found = parse_release(version)?;
         let mut fixes = self.security_fixes.iter().filter_map(|patch| Some((patch, parse_release(patch)?)));
@@ -48,6 +50,7 @@ impl Patches {
 
 pub struct Remedy<'a> {
     pub patch: &'a str,
-    /// The minor version that must be left, because none of its patches has the fixes.
+    /// Set if the fix needs a newer minor version. It holds the major and minor number of the current version, none of
+    /// whose patches has the fixes.
     pub unfixed: Option<[u32; 2]>,
 }

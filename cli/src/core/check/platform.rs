@@ -1,4 +1,5 @@
-//! Notes about what the tools of a platform hide from the user, or add to the control plane.
+//! Notes in `check` about side effects of a platform's tools: the chart's warnings, which such tools may hide from the
+//! user, and PodDisruptionBudgets that they add on top of the chart's.
 
 use std::collections::BTreeSet;
 
@@ -11,10 +12,10 @@ use crate::core::facts::object::name;
 use crate::core::facts::pod::Pod;
 use crate::core::output::words::some;
 
-/// The chart's ConfigMap with the key `warnings`.
+/// The name of the ConfigMap in which the chart stores its warnings about the Helm values, under the key `warnings`.
 pub const WARNINGS: &str = "dapr-chart-warnings";
 
-/// One for each paragraph.
+/// Turns each paragraph of the chart's warnings into a row with the status ok.
 pub fn chart_warnings(warnings: &str) -> impl Iterator<Item = Verdict> {
     warnings.split("> Warning:").skip(1).map(|paragraph| {
         let words: Vec<_> = paragraph.split_whitespace().filter(|word| *word != ">").collect();
@@ -27,7 +28,8 @@ fn selects(budget: &PodDisruptionBudget, pod: &Pod) -> bool {
     selector.is_some_and(|selector| selector.matches(&pod.labels))
 }
 
-/// Kubernetes refuses to evict a pod that two budgets select.
+/// Notes the control plane services with a pod that several PodDisruptionBudgets select. Kubernetes refuses to evict
+/// such a pod, so its node cannot be drained.
 pub fn overlapping_budgets(facts: &Facts) -> Option<Verdict> {
     let (mut services, mut budgets) = (BTreeSet::new(), BTreeSet::new());
     for service in facts.services.iter().flatten() {
@@ -35,7 +37,7 @@ pub fn overlapping_budgets(facts: &Facts) -> Option<Verdict> {
             let own: Vec<_> = facts.budgets.iter().filter(|budget| selects(budget, &replica.pod)).collect();
             if own.len() > 1 {
                 services.insert(service.role.name());
-                // Those of the chart come last.
+                // Sort the chart's own budgets last, so that the message names the foreign ones first.
                 let is_charts = |it: &PodDisruptionBudget| name(&it.metadata).ends_with("-budget");
                 budgets.extend(own.into_iter().map(|budget| (is_charts(budget), name(&budget.metadata))));
             }

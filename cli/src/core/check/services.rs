@@ -1,4 +1,5 @@
-//! The pods of the control plane.
+//! The checks of the control plane's services: ready replicas, matching versions, capacity limits, the operator's
+//! watches, and whether the installed release can be upgraded.
 
 use std::collections::BTreeSet;
 
@@ -11,14 +12,15 @@ use crate::core::facts::service::{Service, ServicePod};
 use crate::core::output::words::{count, minor_version, some};
 
 const SYMPTOMS: &str = "docs/troubleshooting.md#symptoms";
-/// As in the alert `DaprOperatorCannotWatch`.
+/// After this many seconds without news, a watch of the operator counts as stale. The alert `DaprOperatorCannotWatch`
+/// has the same threshold.
 const STALE_SECONDS: f64 = 300.0;
-/// As in the alert `DaprLimitNear`.
+/// The used fraction above which a limit counts as near. The alert `DaprLimitNear` has the same threshold.
 const NEAR_LIMIT: f64 = 0.8;
-/// The oldest release of Dapr that can be upgraded, and whose sidecars are served.
+/// The oldest supported minor version of Dapr, both for the control plane to upgrade from and for sidecars.
 pub const OLDEST: (u32, u32) = (1, 16);
 
-/// What stops without the service.
+/// Describes what stops working while the service is down.
 fn effect(role: Role) -> &'static str {
     match role {
         Role::Operator => "sidecars cannot start, and get no changes",
@@ -29,6 +31,7 @@ fn effect(role: Role) -> &'static str {
     }
 }
 
+/// What is wrong with a replica, prefixed with its pod's name. An expired certificate takes precedence.
 fn trouble(replica: &ServicePod) -> Option<String> {
     let left = replica.metrics.as_ref().ok().and_then(|metrics| metrics.sum("dapr_certificate_expiry_seconds"));
     let expired = left.is_some_and(|seconds| seconds < 0.0).then_some("its certificate has expired");
@@ -99,7 +102,8 @@ pub fn versions(facts: &Facts) -> Verdict {
     })
 }
 
-/// `None` unless a replica is near a limit that more sidecars would exceed.
+/// Notes the replicas that use over 80 % of their limit of connections, memory or open files, which more sidecars would
+/// exceed. `None` if there are none.
 pub fn capacity(facts: &Facts) -> Option<Verdict> {
     let (mut near, mut fixes) = (Vec::new(), BTreeSet::new());
     for service in facts.services.iter().flatten() {
@@ -127,7 +131,8 @@ pub fn capacity(facts: &Facts) -> Option<Verdict> {
     })
 }
 
-/// `None` for upstream's operator, which does not tell.
+/// Checks that the operator's watches of Kubernetes objects are not stale. `None` for upstream's operator, which has no
+/// such metric.
 pub fn watches(operator: &Service) -> Option<Verdict> {
     if !operator.is_ours() {
         return None;
@@ -147,6 +152,8 @@ pub fn watches(operator: &Service) -> Option<Verdict> {
     })
 }
 
+/// Checks whether this release can replace the installed one, going by the operator's version and the scheduler's
+/// replicas.
 pub fn upgrade(facts: &Facts) -> Verdict {
     const FROM_UPSTREAM: &str = "docs/upgrade.md#from-upstreams-chart";
     let this = env!("CARGO_PKG_VERSION");

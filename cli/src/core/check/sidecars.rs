@@ -1,4 +1,5 @@
-//! The pods of the apps, and their resources.
+//! The checks of the apps' pods: whether each has its sidecar, and whether the sidecars run, have a supported version
+//! and trust the current roots. One more check reports the errors that `analyze` finds.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,7 +19,7 @@ const RESTART_OUTDATED: &str = "run kubectl dapr restart --all-namespaces";
 const ROTATION: &str = "docs/sentry.md#a-new-root-without-a-restart";
 const RETIRE: &str = "docs/sentry.md#cancel-a-rotation-or-retire-a-root";
 
-/// "2 pods (a/b, a/c)".
+/// Counts and names pods for a message, as in "2 pods (shop/a, shop/b)".
 pub(super) fn listed(pods: &[&Pod]) -> String {
     format!("{} ({})", count(pods.len(), "pod"), some(pods.iter().map(|pod| pod.path())))
 }
@@ -51,7 +52,8 @@ pub fn running(pods: &[Pod]) -> Verdict {
     }
 }
 
-/// Vulnerabilities are only a note, because `--strict` must still pass where it did.
+/// Checks that all sidecars have a supported version. Known vulnerabilities only add a note, so that a setup which
+/// passed `--strict` before still does.
 pub fn versions(pods: &[Pod], facts: &Facts, patches: &Patches) -> Verdict {
     let mut verdict = supported(pods, facts);
     verdict.message.extend(vulnerabilities(pods, patches).map(|note| format!("; note: {note}")));
@@ -64,7 +66,8 @@ fn vulnerabilities(pods: &[Pod], patches: &Patches) -> Option<String> {
     let fixes: BTreeSet<_> = remedies.iter().map(|remedy| remedy.patch).collect();
     let unfixed: BTreeSet<_> = remedies.iter().filter_map(|remedy| remedy.unfixed).collect();
     let unfixed = (!unfixed.is_empty()).then(|| some(unfixed.iter().map(|[major, minor]| format!("{major}.{minor}"))));
-    // An unmaintained minor version may have got a patch that this release does not know.
+    // Say "probably" for a minor version without a known fix: although unmaintained, it may have got a patch after this
+    // release.
     let has = if unfixed.is_some() { "probably has" } else { "has" };
     let unfixed = unfixed.map(|versions| format!("no patch of {versions} is known to be safe; ")).unwrap_or_default();
     (!vulnerable.is_empty()).then(|| {
@@ -98,7 +101,8 @@ fn supported(pods: &[Pod], facts: &Facts) -> Verdict {
     Verdict::ok(if parts.is_empty() { "there are no sidecars".into() } else { parts.join(", ") })
 }
 
-/// Only sentry knows it, because the old issuer may end years before its root.
+/// When the old root of a rotation stops working. This comes from sentry's metrics and not from the root's certificate,
+/// because the old issuer may expire years before its root.
 fn old_root_end(facts: &Facts) -> Option<Timestamp> {
     let replicas = facts.service(Role::Sentry)?.metrics();
     let ends = replicas.filter_map(|(_, metrics)| metrics.sum("dapr_sentry_old_root_end_timestamp_seconds"));

@@ -1,4 +1,5 @@
-//! Placement and the scheduler: their majorities, damage, the room for jobs, and backups.
+//! The checks of placement and the scheduler: their Raft quorums, and the scheduler's store damage, free disk space,
+//! job quota and backups.
 
 use jiff::SignedDuration;
 
@@ -15,15 +16,19 @@ const LIMITS: &str = "docs/scheduler.md#size-limits";
 const DAMAGE: &str = "docs/scheduler.md#damage";
 const FULL_VOLUME: &str = "docs/scheduler.md#a-full-volume";
 const SCHEDULED: &str = "docs/backup.md#on-a-schedule";
-/// As in the alert `DaprSchedulerAlmostFull`.
+/// The used fraction of the job quota at which `check` warns. The alert `DaprSchedulerAlmostFull` has the same
+/// threshold.
 const ALMOST_FULL: f64 = 0.8;
-/// A job is refused if it does not fit, so a full store stays below its limit.
+/// The used fraction of the job quota at which the store counts as full. It is below 1, because a job that does not fit
+/// is refused, so even a full store stays below its limit.
 const FULL: f64 = 0.95;
-/// Upstream's chart sets a limit of 9.2 EB, and its scheduler does not tell the size of its volume.
+/// A quota above this many bytes means that there is none. Upstream's chart sets 9.2 EB, and its scheduler does not
+/// report the size of its volume, so the real limit is not known.
 const UNLIMITED: f64 = 1e18;
-/// A backup that runs longer is probably stuck.
+/// The time after which a scheduled backup that is still running counts as stuck.
 const LONG_BACKUP: SignedDuration = SignedDuration::from_mins(30);
 
+/// The failed result for a service without a quorum, with a fix that depends on why its replicas cannot vote.
 fn no_leader(service: &Service) -> Verdict {
     let running = service.replicas.iter().filter(|replica| replica.pod.running().is_some()).count();
     let voters = service.replicas.iter().filter_map(|replica| replica.raft.as_ref().ok()).map(|raft| raft.voters).max();
@@ -51,7 +56,7 @@ fn no_leader(service: &Service) -> Verdict {
     Verdict::failed(causes.join("; "), fix, link)
 }
 
-/// "what: a, b"; `None` without names.
+/// Formats names with a label, as in "what: a, b". `None` if there are no names.
 fn listed(what: &str, names: &[&str]) -> Option<String> {
     (!names.is_empty()).then(|| format!("{what}: {}", names.join(", ")))
 }
@@ -65,7 +70,8 @@ pub fn quorum(service: &Service) -> Verdict {
     if states.is_empty() {
         return quorum_by_metrics(service);
     }
-    // A leader that has lost its majority still has followers.
+    // A leader that has lost its majority may still have followers that report a quorum. So a replica's report counts
+    // only if the leader that it names has not reported the loss of the quorum.
     let cut_off = service.named(|state| !state.quorum);
     let has_quorum =
         |state: &&&Raft| state.quorum && state.leader.as_deref().is_none_or(|name| !cut_off.contains(&name));
@@ -85,7 +91,8 @@ pub fn quorum(service: &Service) -> Verdict {
     Verdict::ok(led)
 }
 
-/// Upstream's services only tell who leads.
+/// Checks the quorum by the leader metric. This is the fallback for upstream's services, which report only whether a
+/// replica is the leader.
 fn quorum_by_metrics(service: &Service) -> Verdict {
     let name = if service.role == Role::Placement { "dapr_placement_leader_status" } else { "etcd_server_is_leader" };
     let told: Vec<_> = service.metrics().filter_map(|(pod, metrics)| Some((pod, metrics.sum(name)?))).collect();
@@ -97,7 +104,8 @@ fn quorum_by_metrics(service: &Service) -> Verdict {
     }
 }
 
-/// `None` if no replica tells, as in upstream's scheduler and earlier releases.
+/// Checks the scheduler's replicas for damaged, replaced or unavailable stores. `None` if no replica reports on its
+/// store, as with upstream's scheduler and earlier releases.
 pub fn damage(facts: &Facts, scheduler: &Service) -> Option<Verdict> {
     let with = |health: &str| scheduler.named(|state| state.health.as_deref() == Some(health));
     let repair = |pod: &str| format!("kubectl exec --namespace {} {pod} -- /scheduler repair", facts.namespace);
@@ -130,7 +138,8 @@ pub fn damage(facts: &Facts, scheduler: &Service) -> Option<Verdict> {
     })
 }
 
-/// `None` if no replica tells, as in upstream's scheduler and earlier releases.
+/// Checks the free space on the scheduler's volumes. `None` if no replica reports it, as with upstream's scheduler and
+/// earlier releases.
 pub fn volumes(scheduler: &Service) -> Option<Verdict> {
     let with = |room: Room| scheduler.named(|state| state.room == Some(room));
     let lacking = [listed("full", &with(Room::Full)), listed("short of space", &with(Room::Short))];
@@ -143,12 +152,13 @@ pub fn volumes(scheduler: &Service) -> Option<Verdict> {
     Some(Verdict::failed(message, "enlarge the volumes, or delete jobs that nobody needs", FULL_VOLUME))
 }
 
+/// Checks how much of the scheduler's storage quota the jobs use, and whether an app is near its own quota.
 pub fn room(scheduler: &Service) -> Verdict {
     let usage = |metrics: &Metrics| {
         let limit = metrics.sum("etcd_server_quota_backend_bytes").filter(|limit| *limit > 0.0)?;
         Some((metrics.sum("etcd_mvcc_db_total_size_in_bytes")?, limit))
     };
-    // The leader's limit applies.
+    // Prefer the leader's metrics, because its quota is the one that is enforced.
     let mut all: Vec<_> = scheduler.metrics().map(|(_, metrics)| metrics).collect();
     all.sort_by_key(|metrics| metrics.sum("etcd_server_is_leader").is_none_or(|leads| leads < 1.0));
     let Some((used, limit)) = all.iter().copied().find_map(usage) else {
@@ -171,7 +181,8 @@ pub fn room(scheduler: &Service) -> Verdict {
     }
 }
 
-/// Backups of the CronJob and of `kubectl dapr backup` count. Without a schedule, no age is too high.
+/// Reports the age of the last backup, whether the CronJob or `kubectl dapr backup` made it. It warns or fails only if
+/// a scheduled backup is suspended, stuck or has failed. Without a CronJob, the result is ok at any age.
 pub fn backup(facts: &Facts, scheduler: &Service) -> Verdict {
     let age = |scheduled: Option<_>| {
         let last = scheduled.max(scheduler.backed_up);

@@ -1,4 +1,5 @@
-//! Each fault is caused in the facts of a healthy cluster.
+//! Tests of `check`. Each starts from the facts of a healthy cluster, introduces a fault, and looks at the resulting
+//! row.
 
 mod actors;
 mod hooks;

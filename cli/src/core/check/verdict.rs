@@ -1,4 +1,5 @@
-//! The result of one check.
+//! The result of one check of the command `check`: a status, a message, and for a problem its fix and a link to the
+//! manual.
 
 use serde::Serialize;
 
@@ -9,7 +10,7 @@ use crate::core::output::view::{Cell, Tone};
 #[serde(rename_all = "camelCase")]
 pub enum Status {
     Ok,
-    /// It could not be checked.
+    /// The check could not be made, for example for lack of a permission.
     Unknown,
     Warning,
     Failed,
@@ -21,7 +22,7 @@ pub struct Verdict {
     pub message: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub fix: Option<String>,
-    /// A page of the manual.
+    /// The page of the manual that explains more, such as `docs/apps.md#health`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub link: Option<&'static str>,
 }
@@ -39,7 +40,8 @@ impl Verdict {
         Self { status: Status::Warning, message: message.into(), fix: Some(fix.into()), link: Some(link) }
     }
 
-    /// For what a setup can live with, so that it passes `--strict`.
+    /// A result with advice, but with the status ok, so that it passes `--strict`. This is for problems that a setup
+    /// can live with.
     pub(super) fn note(message: &str, fix: &str, link: &'static str) -> Self {
         Self { status: Status::Ok, ..Self::warning(format!("note: {message}"), fix, link) }
     }
@@ -48,7 +50,7 @@ impl Verdict {
         Self { status: Status::Failed, ..Self::warning(message, fix, link) }
     }
 
-    /// Judges a fact, if it is known.
+    /// Runs the check `judge` on a fact. If the fact could not be read, the status is unknown, with the reason.
     pub(super) fn of<T>(seen: &Seen<T>, judge: impl FnOnce(&T) -> Self) -> Self {
         seen.as_ref().map_or_else(Self::unknown, judge)
     }

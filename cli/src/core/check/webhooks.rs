@@ -1,4 +1,5 @@
-//! Whether the API server reaches the webhooks. Only a request through it can show that.
+//! The checks of whether the API server reaches the injector's webhook and the operator's conversion webhook. Only a
+//! request through the API server can show that, so they evaluate the results of dry runs.
 
 use jiff::SignedDuration;
 use k8s_openapi::api::admissionregistration::v1::WebhookClientConfig;
@@ -13,15 +14,17 @@ use crate::core::facts::role::Role;
 use crate::core::facts::seen::Unseen;
 
 const NETWORK: &str = "docs/install.md#what-it-needs";
-/// For so long after a pod has become ready, its Service may not lead to it yet, or the API server may lack its root.
+/// How long after its pod has become ready a webhook may still fail. Its Service may not route to the pod yet, or the
+/// API server may not have the root certificate yet.
 const SETTLING: SignedDuration = SignedDuration::from_secs(10);
 
-/// `None` for a webhook with a URL.
+/// The namespace of the Service that a webhook points to. `None` if the webhook is configured with a URL instead.
 fn namespace_of(client: &WebhookClientConfig) -> Option<&str> {
     Some(&client.service.as_ref()?.namespace)
 }
 
-/// The cause of a failed call and its fix, as far as the configuration and the pods tell.
+/// Returns the likely cause of a failed webhook call and its fix, judging by the webhook's configuration and the
+/// service's pods.
 fn diagnosis(facts: &Facts, role: Role, client: Option<&WebhookClientConfig>) -> (String, String) {
     let (name, port) = (role.name(), if role == Role::Injector { 4000 } else { 19_443 });
     let bundle = client.and_then(|client| client.ca_bundle.as_ref());
@@ -90,13 +93,14 @@ pub fn conversion(facts: &Facts) -> Verdict {
         }
         Err(reason) => return Verdict::unknown(&format!("a dry run of a Subscription: {reason}")),
     };
-    // It has the same fields as that of an admission webhook.
+    // The CRD's `clientConfig` has the same fields as that of an admission webhook, so it is parsed as that type.
     let client = conversion.and_then(|conversion| typed(&conversion["webhook"]["clientConfig"]));
     let (cause, fix) = diagnosis(facts, Role::Operator, client.as_ref());
     Verdict::failed(format!("{symptom}; {cause}"), fix, NETWORK)
 }
 
-/// Whether a webhook fails that may work in a moment, as right after `helm install --wait`.
+/// Whether a webhook fails while one of its pods has only just become ready, as right after `helm install --wait`. It
+/// may then work in a moment, so the check is worth retrying.
 pub fn is_settling(facts: &Facts) -> bool {
     let is_new =
         |pod: &Pod| pod.is_ready && pod.since.is_some_and(|since| facts.now.duration_since(since).abs() < SETTLING);
@@ -105,7 +109,8 @@ pub fn is_settling(facts: &Facts) -> bool {
     verdicts.into_iter().any(|(role, verdict)| verdict.status == Status::Failed && has_new_pod(role))
 }
 
-/// Before an install: a cluster has one control plane, because the webhooks belong to the whole cluster.
+/// Before an install, fails if the injector's webhook already exists for a control plane in another namespace. A
+/// cluster can have only one control plane, because the webhooks are cluster-scoped.
 pub fn other_control_plane(facts: &Facts) -> Option<Verdict> {
     let webhook = facts.injector_webhook.as_ref().ok()?.webhooks.iter().flatten().next();
     let namespace = webhook.and_then(|webhook| namespace_of(&webhook.client_config)).unwrap_or_default();

@@ -1,4 +1,5 @@
-//! The pages of the manual to which advice points. A release has no other copy of them.
+//! The pages of the manual that the plugin's advice refers to. They are compiled into the binary for `explain`, because
+//! a release ships no other copy of them.
 
 macro_rules! pages {
     ($($name:literal)*) => { &[$(($name, include_str!(concat!("../../../../docs/", $name, ".md")))),*] };
@@ -10,7 +11,7 @@ pub const PAGES: &[(&str, &str)] = pages! {
     "troubleshooting" "tutorial" "upgrade" "workflows" "disruptions" "former-releases" "glossary" "replicas"
 };
 
-/// Topics of earlier releases, and where their text is now.
+/// Topics that earlier releases printed, each with the topic that has its text now.
 const MOVED: [(&str, &str); 19] = [
     ("install/eks-with-an-overlay-network", "platforms/eks-with-an-overlay-network"),
     ("install/openshift-and-ipv6", "platforms/openshift-and-ipv6"),
@@ -36,7 +37,8 @@ const MOVED: [(&str, &str); 19] = [
     ("upgrade/what-applications-notice", "disruptions/upgrades-and-rollbacks"),
 ];
 
-/// The command that shows what a link such as `docs/apps.md#health` leads to.
+/// Converts a link into the command that shows its text. For example, `docs/apps.md#health` becomes
+/// `kubectl dapr explain apps/health`.
 pub fn command(link: &str) -> String {
     format!("kubectl dapr explain {}", link.trim_start_matches("docs/").replace(".md", "").replace('#', "/"))
 }
@@ -45,7 +47,7 @@ fn anchor(title: &str) -> String {
     title.trim().to_lowercase().replace(' ', "-").replace(|c: char| !c.is_alphanumeric() && c != '-', "")
 }
 
-/// `PAGE`, or `PAGE/ANCHOR` for a section with those below it.
+/// Returns the Markdown of a topic: a whole page for `PAGE`, or one section with its subsections for `PAGE/ANCHOR`.
 pub fn find(topic: &str) -> Option<String> {
     let topic = MOVED.iter().find(|(former, _)| *former == topic).map_or(topic, |(_, present)| present);
     let (name, wanted) = topic.split_once('/').map_or((topic, None), |(name, anchor)| (name, Some(anchor)));
@@ -64,7 +66,8 @@ pub fn find(topic: &str) -> Option<String> {
     level.map(|_| section.trim_end().to_owned() + "\n")
 }
 
-/// The row about a reason that `apps` or `workflows` prints, with a line for each of its columns.
+/// Looks up a reason such as `AppPortClosed` in the manual's tables of causes for `apps` and `workflows`. Returns that
+/// table row as text, with one line per column.
 pub fn reason(name: &str) -> Option<String> {
     ["apps/causes", "workflows/causes"].into_iter().find_map(|topic| {
         let section = find(topic)?;

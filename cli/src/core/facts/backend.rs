@@ -1,20 +1,24 @@
-//! The Services of Kubernetes to which the addresses of a Component may lead.
+//! Finds the Kubernetes Services that the addresses in a Component's metadata may refer to, such as the Service of its
+//! Redis server. The health check looks them up to explain why a Component fails.
 
 use literals::names::is_subdomain;
 use rules::Object;
 
 use crate::core::output::words::{items, text};
 
+/// A Service that an address in a Component may refer to.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Backend {
     pub namespace: String,
     pub name: String,
-    /// The address has `.svc`, so it is no host outside of the cluster.
+    /// Whether the address contains `.svc`, and so certainly names a Service. A shorter name could also be a host
+    /// outside of the cluster.
     pub is_certain: bool,
 }
 
 impl Backend {
-    /// Empty unless all addresses may be Services. Those in Secrets are not known.
+    /// The Services for all addresses in the Component. The result is empty if any address cannot be the name of a
+    /// Service. Addresses that are stored in Secrets are not known here.
     pub fn all(component: &Object) -> Vec<Self> {
         let entries = items(&component.json()["spec"]["metadata"]).iter();
         let addresses = entries.filter(|entry| rules::is_address(text(&entry["name"])));
@@ -22,6 +26,7 @@ impl Backend {
         hosts.map(|host| Self::of(host, component.namespace())).collect::<Option<_>>().unwrap_or_default()
     }
 
+    /// Interprets a host name as a Service. `own` is the Component's namespace, which applies if the name has none.
     fn of(host: &str, own: &str) -> Option<Self> {
         let (name, namespace, is_certain) = match host.split('.').collect::<Vec<_>>()[..] {
             [name] => (name, own, false),
@@ -37,7 +42,8 @@ impl Backend {
     }
 }
 
-/// Of a list of hosts, a URL, or a connection string.
+/// Extracts the host names from an address, which may be a comma-separated list of hosts, a URL, or a connection
+/// string.
 fn hosts(address: &str) -> impl Iterator<Item = &str> {
     let mut settings = address.split([' ', ';']).filter_map(|setting| setting.split_once('='));
     let named = settings.find(|(key, _)| ["host", "server"].contains(&&*key.to_lowercase()));

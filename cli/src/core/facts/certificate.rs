@@ -1,4 +1,5 @@
-//! The public facts of certificates.
+//! Parses the public details of X.509 certificates, and compares the roots that a sidecar trusts with those that sentry
+//! publishes.
 
 mod page;
 
@@ -12,7 +13,7 @@ pub use self::page::view;
 use crate::core::output::view::{Cell, Tone};
 use crate::core::output::words;
 
-/// An authority that expires within this time needs attention.
+/// A root or issuer certificate gets a warning if it expires within this time.
 pub const RENEWAL_TIME: SignedDuration = SignedDuration::from_hours(30 * 24);
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -22,10 +23,11 @@ pub struct Certificate {
     pub name: String,
     pub not_after: Timestamp,
     pub sha256: String,
-    /// Hash of the public key. A root that is issued again with its key stays the same authority.
+    /// SHA-256 hash of the public key, in hex. It identifies the authority even if its root is reissued with the same
+    /// key.
     #[serde(skip)]
     pub key: String,
-    /// Whether it has name constraints for URIs, which the services cannot verify.
+    /// Whether the certificate has name constraints for URIs, which the control plane's services cannot verify.
     #[serde(skip)]
     pub constrains_uris: bool,
 }
@@ -34,10 +36,12 @@ pub struct Certificate {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Trust {
+    /// The sidecar has all published roots.
     Current,
-    /// It lacks one, and works until those that it has are removed or expire.
+    /// The sidecar lacks a published root, but shares the key of at least one. It works until the roots that it has are
+    /// removed or expire.
     Old,
-    /// It has none of them.
+    /// The sidecar has none of the published roots.
     Foreign,
 }
 
@@ -61,13 +65,14 @@ impl Certificate {
         })
     }
 
-    /// Those that can be read.
+    /// Parses the certificates in PEM text. Blocks that are not valid certificates are skipped.
     pub fn from_pem(pem: &[u8]) -> Vec<Self> {
         let blocks = pem::parse_many(pem).unwrap_or_default();
         blocks.iter().filter_map(|block| Self::from_der(block.contents())).collect()
     }
 
-    /// `warning`: how long before its end it needs attention.
+    /// A table cell such as "expires in 3d". It is highlighted if the certificate has expired, or expires within
+    /// `warning`.
     pub fn expiry(&self, warning: SignedDuration, now: Timestamp) -> Cell {
         let left = self.not_after.duration_since(now);
         let tone = match left {
@@ -80,17 +85,19 @@ impl Certificate {
     }
 }
 
-/// The trust anchors in the ConfigMap `dapr-trust-bundle`, whose keys can be renamed.
+/// The trust anchors in the ConfigMap `dapr-trust-bundle`. All entries are searched, because their names are
+/// configurable.
 pub fn published(config_map: &ConfigMap) -> Vec<Certificate> {
     config_map.data.iter().flatten().flat_map(|(_, value)| Certificate::from_pem(value.as_bytes())).collect()
 }
 
-/// The roots that were removed by the command `retire`. Sentry lists the hashes of their keys on that ConfigMap.
+/// The key hashes of the roots that an administrator has removed with sentry's command `retire`. Sentry lists them in
+/// an annotation of the ConfigMap `dapr-trust-bundle`.
 #[derive(Clone, Debug, Default)]
 pub struct RetiredRoots(Vec<String>);
 
 impl RetiredRoots {
-    /// What a restart costs.
+    /// The warning about the side effect of restarting sidecars that still trust a retired root.
     pub const PRICE: &str = "workflows that were signed under a retired root fail as tampered after the restart";
 
     pub fn of(config_map: &ConfigMap) -> Self {
@@ -103,30 +110,32 @@ impl RetiredRoots {
     }
 }
 
-/// The issuer's chain in the Secret `dapr-trust-bundle`, under sentry's name or cert-manager's.
+/// The issuer's certificate chain in the Secret `dapr-trust-bundle`. Its key is `issuer.crt` as sentry writes it, or
+/// `tls.crt` as cert-manager does.
 pub fn issuer_chain(secret: &Secret) -> Option<Vec<Certificate>> {
     ["issuer.crt", "tls.crt"].into_iter().find_map(|key| in_secret(secret, key))
 }
 
-/// `None` if the Secret lacks the key.
+/// Parses the PEM certificates under `key` in a Secret. `None` if the Secret lacks that key.
 pub fn in_secret(secret: &Secret, key: &str) -> Option<Vec<Certificate>> {
     Some(Certificate::from_pem(&secret.data.as_ref()?.get(key)?.0))
 }
 
-/// When the chain from the issuer to its root ends. During a rotation it goes on to the old root, which does not count.
+/// The earliest expiry of the issuer and the intermediates between it and its root. During a rotation, the chain
+/// continues with a cross-signed certificate that leads to the old root, and that part is ignored.
 pub fn chain_end(chain: &[Certificate], anchors: &[Certificate]) -> Option<Timestamp> {
     let issuer = chain.first()?.not_after;
     Some(signers_end(chain, anchors).map_or(issuer, |end| end.min(issuer)))
 }
 
-/// The same for the intermediates above the issuer; `None` if there are none.
+/// The earliest expiry of the intermediates between the issuer and its root; `None` if there are none.
 pub fn signers_end(chain: &[Certificate], anchors: &[Certificate]) -> Option<Timestamp> {
     let below_root = chain.iter().skip(1).take_while(|link| anchors.iter().all(|anchor| anchor.key != link.key));
     below_root.map(|link| link.not_after).min()
 }
 
 impl Trust {
-    /// `None` if either has no anchors.
+    /// Compares the roots that a sidecar holds with the published ones. `None` if either list is empty.
     pub fn of(held: &[Certificate], published: &[Certificate]) -> Option<Self> {
         if held.is_empty() || published.is_empty() {
             None

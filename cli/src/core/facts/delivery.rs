@@ -1,4 +1,5 @@
-//! What the operator has sent to a sidecar, and what it withholds. Each replica knows only what it did itself.
+//! Which resources the operator has sent to a sidecar, and which it withholds, for example because a Secret is missing.
+//! Each replica of the operator knows only what it did itself, so the reports of all replicas are merged here.
 
 use std::collections::BTreeMap;
 
@@ -10,26 +11,28 @@ use super::seen::{Seen, Unseen};
 use crate::core::output::view::{Cell, Tone};
 use crate::core::output::words::{count, some, span};
 
-/// A replica's answer to `/sidecars.json` for one app.
+/// The answer of one operator replica to `/sidecars.json`, for one app.
 #[derive(Debug, Deserialize)]
 pub struct Page {
     sidecars: Vec<Delivery>,
-    /// Whether sidecars were left out.
+    /// Whether the replica has left out some sidecars, because the app has more than it lists.
     #[serde(default)]
     truncated: bool,
 }
 
+/// The operator's report about one sidecar.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[serde(default)]
 pub struct Delivery {
-    /// The pod of the replica that serves the sidecar.
+    /// The pod name of the operator replica that serves the sidecar.
     pub operator: String,
     #[serde(skip_serializing)]
     address: Option<String>,
-    /// The kinds whose changes the sidecar listens to.
+    /// The resource kinds for which the sidecar has an open update stream.
     pub streams: Vec<String>,
     pub sent: Vec<Sent>,
-    /// An object is also in `sent` if the sidecar has an earlier or incomplete version.
+    /// The resources that the operator withholds. A resource can also be in `sent`, if the sidecar has an earlier or
+    /// incomplete version of it.
     pub withheld: Vec<Held>,
 }
 
@@ -41,6 +44,7 @@ pub struct Sent {
     pub at: Option<Timestamp>,
 }
 
+/// A resource that the operator withholds from the sidecar, with the operator's reason code.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub struct Held {
     pub kind: String,
@@ -50,9 +54,11 @@ pub struct Held {
 }
 
 impl Delivery {
-    /// Joins what the replicas, given with the names of their pods, know about the sidecar at this address.
+    /// Merges the replicas' reports about the sidecar with this pod IP. `replicas` has the pod name and the answer of
+    /// each replica.
     ///
-    /// A replica remembers a sidecar that has moved to another. Of its row, only what it sent is still true.
+    /// A replica still remembers a sidecar that has reconnected to another replica. So `sent` is merged from all
+    /// reports, while the other fields come from the replica that serves the sidecar now, or did so last.
     pub fn of(address: Option<&str>, replicas: &[(String, Seen<Page>)]) -> Seen<Self> {
         let pages = replicas.iter().filter_map(|(pod, page)| Some((pod, page.as_ref().ok()?)));
         let rows = pages.flat_map(|(pod, page)| page.sidecars.iter().map(move |row| (pod, row)));
@@ -85,7 +91,7 @@ impl Delivery {
 }
 
 impl Held {
-    /// The reason of a later operator is shown as it is.
+    /// Explains the operator's reason code in words. An unknown code, as from a newer operator, is returned unchanged.
     pub fn because(&self) -> &str {
         match self.reason.as_str() {
             "SecretMissing" => "a Secret that it refers to does not exist",
@@ -105,7 +111,9 @@ impl Held {
     }
 }
 
-/// "generation 2 to 3 pods, 5m to 2h ago". Unless all `pods` of the app got the same, they are named.
+/// Summarizes which generation of a resource was sent to which pods, and when: "generation 2 to 3 pods, 5m to 2h ago".
+/// `sent` is keyed by pod name, and `pods` is the number of the app's pods. Unless all got the same generation, the
+/// pods are named instead of counted.
 pub fn summary(resource: &Resource, sent: &BTreeMap<String, Sent>, pods: usize, now: Timestamp) -> Cell {
     let mut generations = BTreeMap::<_, Vec<_>>::new();
     for (pod, sent) in sent {

@@ -1,4 +1,4 @@
-//! The warnings among Kubernetes' Events.
+//! Kubernetes Events of the type Warning, and the table in which the web pages show them.
 
 use std::collections::HashMap;
 
@@ -14,18 +14,20 @@ use crate::core::output::words::when;
 #[derive(Clone, Debug)]
 pub struct Event {
     pub namespace: String,
-    /// Of the object.
+    /// The kind of the object that the Event is about.
     pub kind: String,
+    /// The name of the object that the Event is about.
     pub name: String,
     pub reason: String,
-    /// It may have credentials.
+    /// The raw message. It may contain credentials, so it must be masked before it is shown.
     pub message: String,
     pub first: Option<Timestamp>,
     pub last: Option<Timestamp>,
 }
 
 impl Event {
-    /// Reads the fields of both APIs for Events.
+    /// Converts an Event. Its times are in different fields depending on whether it was written through the core API or
+    /// through `events.k8s.io`, so both sets are read.
     pub fn read(event: k8s::Event) -> Self {
         let first = event.first_timestamp.map(|time| time.0).or(event.event_time.map(|time| time.0));
         let observed = event.series.and_then(|series| series.last_observed_time).map(|time| time.0);
@@ -41,7 +43,8 @@ impl Event {
     }
 }
 
-/// Those that are wanted and are about an app, a resource of Dapr or the control plane. The last one comes first.
+/// Builds a table of the Events that pass `is_wanted`, newest first. It includes only Events about an app, a Dapr
+/// resource or the control plane.
 pub fn view(events: &Seen<Vec<Event>>, survey: &Survey, is_wanted: impl Fn(&Event) -> bool, now: Timestamp) -> Block {
     let events = match events {
         Ok(events) => events,
@@ -63,7 +66,8 @@ pub fn view(events: &Seen<Vec<Event>>, survey: &Survey, is_wanted: impl Fn(&Even
     let mut events: Vec<_> = events.iter().filter(|event| is_wanted(event)).collect();
     events.sort_by_key(|event| std::cmp::Reverse(event.last));
     let rows = events.into_iter().filter_map(|event| {
-        // A ReplicaSet has the name of its Deployment and a hash.
+        // Attribute the Event of a ReplicaSet to its Deployment, whose name is the ReplicaSet's without the trailing
+        // hash.
         let deployment =
             event.name.rsplit_once('-').filter(|_| event.kind == "ReplicaSet").map(|(name, _)| ("Deployment", name));
         let (kind, name) = deployment.unwrap_or((&event.kind, &event.name));

@@ -1,4 +1,5 @@
-//! Jobs whose last attempt has failed, as the replicas of the scheduler remember them.
+//! Jobs and reminders for which the scheduler has given up a tick, because its last delivery attempt failed. A tick is
+//! one time at which a job is due. The scheduler's replicas remember these failures, and report them on request.
 
 use jiff::{SignedDuration, Timestamp};
 use proto::jobs::v1::{GivenUpJob, Inspection};
@@ -8,7 +9,8 @@ use super::log::{Line, Log};
 use crate::core::output::view::{Block, Cell, Tone};
 use crate::core::output::words::{count, when};
 
-/// How far the clocks of a sidecar's node and of the scheduler may differ.
+/// Max distance between a failure and a log line about it. It allows for clock skew between the sidecar's node and the
+/// scheduler.
 const SAME_TIME: SignedDuration = SignedDuration::from_secs(10);
 
 #[derive(Clone, Debug, Default, Serialize)]
@@ -16,17 +18,20 @@ const SAME_TIME: SignedDuration = SignedDuration::from_secs(10);
 pub struct GivenUp {
     pub namespace: String,
     pub app_id: String,
-    /// "TYPE/ID" of a reminder's actor.
+    /// For a reminder, its actor as "TYPE/ID". `None` for a job of an app.
     pub actor: Option<String>,
     pub name: String,
     pub last_failure: Timestamp,
-    /// At the last tick.
+    /// The number of delivery attempts for the last tick that was given up.
     pub attempts: u32,
+    /// The number of consecutive ticks that were given up.
     pub ticks_in_a_row: u32,
+    /// The number of all ticks of the job so far, including the one that was given up.
     pub finished_ticks: u32,
-    /// No tick follows.
+    /// Whether that was the job's last tick, so that the job no longer exists.
     pub is_gone: bool,
-    /// From the sidecar's log, because the scheduler learns only that a delivery has failed.
+    /// The error of the last attempt. It comes from the sidecar's log, because the scheduler only learns that a
+    /// delivery has failed.
     pub error: Option<String>,
 }
 
@@ -46,7 +51,8 @@ impl GivenUp {
         }
     }
 
-    /// The latest first. Several leaders may have given up ticks of one job.
+    /// Merges the reports of all replicas, latest failure first. Several successive leaders may have given up ticks of
+    /// the same job, and only the latest entry is kept.
     pub fn all(inspections: &[Inspection]) -> Vec<Self> {
         let mut all: Vec<_> = inspections.iter().flat_map(|one| &one.given_up).map(Self::read).collect();
         all.sort_by_key(|job| std::cmp::Reverse(job.last_failure));
@@ -57,13 +63,13 @@ impl GivenUp {
         all
     }
 
-    /// What one of the app's sidecars has logged about the last failure.
+    /// Searches the logs of the app's sidecars for the error of the last failure.
     pub fn error_in<'a>(&self, logs: impl IntoIterator<Item = &'a Log>) -> Option<String> {
         let start = match self.actor {
             Some(_) => format!("failed to invoke scheduled actor reminder named: {} due to: ", self.name),
             None => "failed to invoke schedule app job: ".into(),
         };
-        // Only the answer of an app comes with the name of the job.
+        // A line about a job names it only if the app has answered. Other lines are matched by their time alone.
         let is_its = |line: &&Line| {
             line.time.is_some_and(|time| time.duration_since(self.last_failure).abs() <= SAME_TIME)
                 && (!line.has("processing triggered job ") || line.has(&format!("triggered job {}. ", self.name)))

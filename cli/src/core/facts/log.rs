@@ -1,17 +1,20 @@
-//! The log of a container, in Dapr's formats text and JSON. Its lines may have credentials until [`Line::quote`].
+//! Parses and searches a container's log, in Dapr's text or JSON format. The lines may contain credentials, so they
+//! must be shown through [`Line::quote`], which masks them.
 
 use jiff::{SignedDuration, Timestamp};
 use serde_json::Value;
 
 use crate::core::output::mask;
 
-/// daprd logs this whenever its runtime starts, also after a reload within the same process.
+/// The message that marks the start of a run. daprd logs it whenever its runtime starts, including after a reload
+/// within the same process.
 const START: &str = "kubernetes mode configured";
 
 #[derive(Clone, Debug, Default)]
 pub struct Log {
     lines: Vec<Line>,
-    /// The position before which lines were left out; 0 if none were.
+    /// Of a long log, only the beginning and the end are read. This is the index of the first line after the skipped
+    /// part, or 0 if nothing was skipped.
     gap: usize,
 }
 
@@ -19,13 +22,14 @@ pub struct Log {
 pub struct Line {
     pub time: Option<Timestamp>,
     level: String,
-    /// The Component that has written it.
+    /// The name of the Component that wrote the line, from the field `component`.
     pub component: Option<String>,
-    /// With the field `error`. The whole line if it has another format.
+    /// The field `msg`, followed by the field `error` if there is one. For a line in another format, it is the whole
+    /// line.
     pub message: String,
 }
 
-/// Reads a string as Go quotes it, from after its first quote.
+/// Unescapes a string that Go has quoted. `quoted` starts after the opening quote, and is read up to the closing one.
 fn unquote(quoted: &str) -> Option<String> {
     let (mut text, mut rest) = (String::new(), quoted.chars());
     loop {
@@ -45,7 +49,7 @@ fn unquote(quoted: &str) -> Option<String> {
 }
 
 impl Line {
-    /// The kubelet puts the time first.
+    /// Parses one line, including the timestamp that the kubelet puts in front of it.
     fn read(line: &str) -> Self {
         let timed = line.split_once(' ').and_then(|(time, rest)| Some((time.parse().ok()?, rest)));
         let (time, line) = timed.map_or((None, line), |(time, rest)| (Some(time), rest));
@@ -63,7 +67,9 @@ impl Line {
         Self { time, level: field("level").unwrap_or_default(), component, message }
     }
 
-    /// Libraries write lines without a level, and daprd logs the errors of most requests at the level `debug`.
+    /// Whether the line reports a failure: it has at least the level `warning`, or it has the level `debug` or none and
+    /// mentions an error or failure. Libraries write lines without a level, and daprd logs the errors of most requests
+    /// at `debug`.
     pub fn tells_of_failure(&self) -> bool {
         match &*self.level {
             "error" | "warning" | "fatal" => true,
@@ -72,7 +78,8 @@ impl Line {
         }
     }
 
-    /// Its first words, without those that may be IDs.
+    /// The first ten purely alphabetic words of the message. That leaves out IDs and numbers, so repetitions of the
+    /// same error have the same wording.
     pub fn wording(&self) -> Vec<&str> {
         self.message
             .split(' ')
@@ -89,7 +96,7 @@ impl Line {
         parts.iter().any(|part| self.has(part))
     }
 
-    /// Whether it has the name as a whole word.
+    /// Whether the message contains `name` as a whole word.
     pub fn names(&self, name: &str) -> bool {
         let goes_on = |c: char| c.is_alphanumeric() || "-_".contains(c);
         let is_whole =
@@ -101,23 +108,27 @@ impl Line {
         self.message.contains(part)
     }
 
+    /// The message with its credentials masked, and shortened for display.
     pub fn quote(&self) -> String {
         mask::quote(&self.message)
     }
 
-    /// What follows the last `part`, or else the whole message.
+    /// Like `quote`, but only the text after the last occurrence of `part`. If `part` does not occur, it is the whole
+    /// message.
     pub fn quote_after(&self, part: &str) -> String {
         mask::quote(self.message.rsplit(part).next().unwrap_or_default())
     }
 }
 
 impl Log {
-    /// `end`: the last lines, if `beginning` is not the whole log. Only the last run of daprd is kept.
+    /// Parses a log. If `beginning` is not the whole log, `end` has its last lines. Lines from before the last start of
+    /// daprd's runtime are dropped.
     pub fn read(beginning: &str, end: Option<&str>) -> Self {
         let read = |text: &str| text.lines().filter(|line| !line.trim().is_empty()).map(Line::read).collect::<Vec<_>>();
         let (mut lines, mut gap) = (read(beginning), 0);
         if let Some(end) = end {
-            // It is cut, perhaps within a credential.
+            // Drop the last line of the beginning. The byte limit may have cut it, even within a credential, which
+            // masking might then miss.
             lines.pop();
             let end = read(end);
             let first = end.first().and_then(|line| line.time);
@@ -130,14 +141,16 @@ impl Log {
         Self { lines: lines.split_off(start), gap: gap.saturating_sub(start) }
     }
 
-    /// Whether its end has failures, and was read for less than this time.
+    /// Whether lines were skipped, and the part after them has failures but spans less than `time`. Earlier lines are
+    /// then needed to tell how long the failures have lasted.
     pub fn fails_for_less_than(&self, time: SignedDuration) -> bool {
         let end = &self.lines[self.gap..];
         let length = || Some(end.last()?.time?.duration_since(end.first()?.time?));
         self.gap > 0 && length().is_some_and(|length| length < time) && end.iter().any(Line::tells_of_failure)
     }
 
-    /// Adds some of the lines that were left out. The last one of `part` may be cut.
+    /// Inserts further lines from the skipped middle of the log. The last line of `part` is dropped, because it may be
+    /// cut off.
     pub fn fill(&mut self, part: &str) {
         let Some([before, after, ..]) = self.gap.checked_sub(1).map(|at| &self.lines[at..]) else { return };
         let mut lines: Vec<_> = part.lines().map(Line::read).collect();
@@ -148,12 +161,12 @@ impl Log {
         self.lines.splice(at..at, lines);
     }
 
-    /// The lines that tell of failures, the last one first.
+    /// The lines that report failures, newest first.
     pub fn failures(&self) -> impl Iterator<Item = &Line> {
         self.lines.iter().rev().filter(|line| line.tells_of_failure())
     }
 
-    /// The lines with one of the parts, the last one first.
+    /// The lines that contain any of the substrings `parts`, newest first.
     pub fn with<'a>(&'a self, parts: &[&str]) -> impl Iterator<Item = &'a Line> {
         self.lines.iter().rev().filter(|line| line.has_any(parts))
     }
@@ -162,20 +175,21 @@ impl Log {
         self.with(parts).next()
     }
 
-    /// The last line with one of `faults`, if certainly none with one of `cures` follows.
+    /// Finds a problem that is still unresolved: the last line that contains one of `faults`, unless a later line
+    /// contains one of `cures`. Only lines after the skipped part count, because that part could hide a cure.
     pub fn standing(&self, faults: &[&str], cures: &[&str]) -> Option<&Line> {
         let last = self.lines[self.gap..].iter().rfind(|line| line.has_any(faults) || line.has_any(cures));
         last.filter(|line| line.has_any(faults))
     }
 
-    /// The last line that tells of the worst failure.
+    /// The line with the most severe failure: the last fatal line, or else the last panic, or else the last error.
     pub fn failure(&self) -> Option<&Line> {
         let crash = || self.lines.iter().rfind(|line| line.message.starts_with("panic: "));
         let of = |level: &str| self.lines.iter().rfind(|line| line.level == level);
         of("fatal").or_else(crash).or_else(|| of("error"))
     }
 
-    /// The reason for an exit.
+    /// The line that most likely explains an exit: the most severe failure, or else the last line.
     pub fn last_words(&self) -> Option<&Line> {
         self.failure().or(self.lines.last())
     }

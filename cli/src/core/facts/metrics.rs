@@ -1,4 +1,4 @@
-//! A page in the text format of Prometheus.
+//! Queries on the response of a `/metrics` endpoint, in Prometheus' text format.
 
 use literals::prometheus::{Sample, label};
 
@@ -6,23 +6,23 @@ use literals::prometheus::{Sample, label};
 pub struct Metrics(pub String);
 
 impl Metrics {
-    /// The text between the braces, and the value, of each series.
+    /// All series of the metric `name`, each as its raw label text (what is between the braces) and its value.
     pub fn series<'a>(&'a self, name: &'a str) -> impl Iterator<Item = (&'a str, f64)> {
         let samples = self.0.lines().filter(move |line| line.starts_with(name)).filter_map(Sample::parse);
         samples.filter(move |sample| sample.name == name).map(|sample| (sample.labels, sample.value))
     }
 
-    /// Whether the page names this metric, also if it has no series.
+    /// Whether there is a `# TYPE` line for this metric. That holds even while the metric has no series.
     pub fn declares(&self, name: &str) -> bool {
         self.0.lines().any(|line| line.strip_prefix("# TYPE ").and_then(|rest| rest.split(' ').next()) == Some(name))
     }
 
-    /// `None` if there is no series of this name.
+    /// The sum over all series of the metric `name`. `None` if it has no series.
     pub fn sum(&self, name: &str) -> Option<f64> {
         self.series(name).map(|(_, value)| value).reduce(|a, b| a + b)
     }
 
-    /// The values of a label, in those series that are above `limit`.
+    /// For each series of the metric `name` whose value exceeds `limit`, the value of its label `key`.
     pub fn above<'a>(&'a self, name: &'a str, key: &str, limit: f64) -> Vec<&'a str> {
         self.series(name).filter(|(_, value)| *value > limit).filter_map(|(labels, _)| label(labels, key)).collect()
     }

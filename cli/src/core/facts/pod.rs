@@ -1,4 +1,5 @@
-//! The facts of a pod that matter for Dapr.
+//! Extracts from a Kubernetes pod what matters for Dapr: its app ID, its readiness, and the state of its Dapr
+//! container. The Dapr container is the sidecar in an app's pod, and the service itself in a pod of the control plane.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -20,30 +21,31 @@ pub const SIDECAR: &str = "daprd";
 pub struct Pod {
     pub namespace: String,
     pub name: String,
-    /// Whether it runs an image of this repository.
+    /// Whether the pod runs this project's implementation of a control plane service rather than upstream's, according
+    /// to its label `dapr.io/implementation`.
     pub is_ours: bool,
-    /// `None` unless it has a sidecar or asks for one.
+    /// The Dapr app ID. `None` unless the pod has a sidecar or asks for one.
     pub app_id: Option<String>,
     pub address: Option<String>,
     pub is_ready: bool,
-    /// Since when it is ready, or is not.
+    /// When the pod's readiness last changed, or else when the pod was created.
     pub since: Option<Timestamp>,
-    /// The time that the probes of the app's containers allow for their start.
+    /// How long the probes of the app's containers allow them to take for starting.
     pub start_time: SignedDuration,
     pub labels: BTreeMap<String, String>,
-    /// The name of the Job that has made it.
+    /// The name of the Kubernetes Job that owns the pod.
     pub job: Option<String>,
-    /// Whether it is the pod of a Job, and all containers of the app have succeeded.
+    /// Whether the pod belongs to a Job, and all its containers other than the sidecar have exited successfully.
     pub has_done_its_work: bool,
-    /// Why it is not ready, as far as Kubernetes tells.
+    /// Why the pod is not ready, according to its status. `None` if it is ready.
     pub obstacle: Option<Obstacle>,
-    /// The same in words, perhaps with the last ones of its log.
+    /// `obstacle` as text. After an exit, the log line that explains it may be appended.
     pub trouble: Option<String>,
-    /// Why the injector gave it no sidecar.
+    /// The injector's reason for giving the pod no sidecar, from the annotation that it leaves.
     pub skipped: Option<String>,
-    /// The container of Dapr: the sidecar, or the service of the control plane.
+    /// The Dapr container. `None` for an app's pod that lacks its sidecar.
     pub container: Option<Container>,
-    /// The other container that has started again last.
+    /// Among the containers other than the sidecar that run again after an exit, the one that restarted most recently.
     pub restarted: Option<Restarted>,
 }
 
@@ -59,25 +61,26 @@ pub struct Restarted {
 #[derive(Clone, Debug, Default)]
 pub struct Container {
     pub name: String,
-    /// The tag of its image.
+    /// The tag of the container's image.
     pub version: Option<String>,
     arguments: Vec<String>,
+    /// The root certificates that a sidecar trusts, from `DAPR_TRUST_ANCHORS`.
     pub anchors: Vec<Certificate>,
-    /// The one in which a sidecar expects the control plane.
+    /// The SPIFFE trust domain that a sidecar expects the control plane to have.
     pub trust_domain: Option<String>,
     pub is_running: bool,
     pub is_ready: bool,
-    /// The beginning of the current run.
+    /// When the current run started. `None` if the container is not running.
     pub started: Option<Timestamp>,
     pub restarts: u64,
-    /// The end of the last run that has ended.
+    /// How the container last exited. `None` if it never has.
     pub exit: Option<Exit>,
     pub memory_limit: Option<String>,
-    /// `Always` for a native sidecar.
+    /// The container's own `restartPolicy`. It is `Always` for a native sidecar, which is an init container.
     pub restart_policy: Option<String>,
-    /// The name and the key of the Secret with the token that its API asks for.
+    /// The name and the key of the Secret with the token that the sidecar's API requires.
     pub api_token: Option<(String, String)>,
-    /// Whether it is not ready and has exited, so that its log tells why.
+    /// Whether the container is not ready and has exited at least once, so that its log may explain the problem.
     pub has_exited: bool,
     pub health_port: u16,
     pub metrics_port: Option<u16>,
@@ -89,13 +92,14 @@ pub struct Exit {
     pub is_out_of_memory: bool,
     pub started: Option<Timestamp>,
     pub at: Option<Timestamp>,
-    /// Why the runtime could not run the program.
+    /// The container runtime's error, if it could not start the program at all.
     pub start_error: Option<String>,
 }
 
+/// Why a pod is not ready.
 #[derive(Clone, Debug)]
 pub enum Obstacle {
-    /// With the message of Kubernetes' scheduler.
+    /// The pod cannot be scheduled on any node. The text is the message of Kubernetes' scheduler.
     NoNode(String),
     Exited {
         container: String,
@@ -108,12 +112,13 @@ pub enum Obstacle {
         reason: String,
         message: Option<String>,
     },
-    /// With the container, if one is to blame.
+    /// No container has exited or is waiting, but the pod is not ready. Holds the name of the first unready container,
+    /// if there is one.
     NotReady(Option<String>),
 }
 
 impl Pod {
-    /// `None` if it has ended or is being deleted.
+    /// Extracts the facts of a pod. `None` if the pod has terminated or is being deleted.
     pub fn read(pod: &k8s::Pod) -> Option<Self> {
         let (no_spec, no_status) = (PodSpec::default(), PodStatus::default());
         let (metadata, spec, status) =
@@ -154,12 +159,12 @@ impl Pod {
         })
     }
 
-    /// The same for the pods of apps only.
+    /// Like `read`, but also `None` unless the pod has a sidecar or asks for one.
     pub fn of_app(pod: &k8s::Pod) -> Option<Self> {
         Self::read(pod).filter(|pod| pod.app_id.is_some())
     }
 
-    /// "namespace/name".
+    /// The pod's full name, as "namespace/name".
     pub fn path(&self) -> String {
         format!("{}/{}", self.namespace, self.name)
     }
@@ -168,12 +173,12 @@ impl Pod {
         self.container.as_ref()?.version.as_deref()
     }
 
-    /// Whether its container of Dapr has this flag turned on.
+    /// Whether the boolean flag `name` is turned on in the arguments of the Dapr container.
     pub fn has_switch(&self, name: &str) -> bool {
         self.container.as_ref().is_some_and(|container| container.has_switch(name))
     }
 
-    /// Its container of Dapr, if that runs.
+    /// The Dapr container, if it is running.
     pub fn running(&self) -> Option<&Container> {
         self.container.as_ref().filter(|container| container.is_running)
     }
@@ -212,7 +217,8 @@ impl Container {
         }
     }
 
-    /// The value of `--name value` or `--name=value`.
+    /// The value of a command-line flag, given as `--name value` or `--name=value`. `name` includes the dashes, and the
+    /// last occurrence wins.
     pub fn flag(&self, name: &str) -> Option<&str> {
         self.arguments.iter().enumerate().rev().find_map(|(at, argument)| match argument.strip_prefix(name)? {
             "" => self.arguments.get(at + 1).map(String::as_str),
@@ -224,12 +230,12 @@ impl Container {
         self.flag(flag).and_then(|port| port.parse().ok()).unwrap_or(default)
     }
 
-    /// The port on which a sidecar is called by others.
+    /// The gRPC port on which other sidecars call this sidecar.
     pub fn internal_port(&self) -> u16 {
         self.port("--dapr-internal-grpc-port", 50_002)
     }
 
-    /// The port for probes and metadata, which needs no API token.
+    /// The sidecar's HTTP port for health probes and metadata, which needs no API token.
     pub fn public_port(&self) -> u16 {
         self.port("--dapr-public-port", 3501)
     }
@@ -243,7 +249,7 @@ impl Container {
     }
 }
 
-/// Also among the init containers.
+/// Finds a container by its name, among both the regular and the init containers.
 pub fn container_named<'a>(spec: &'a PodSpec, name: &str) -> Option<&'a k8s::Container> {
     spec.containers.iter().chain(spec.init_containers.iter().flatten()).find(|container| container.name == name)
 }
@@ -252,7 +258,8 @@ pub fn memory_limit(container: &k8s::Container) -> Option<&str> {
     Some(&container.resources.as_ref()?.limits.as_ref()?.get("memory")?.0)
 }
 
-/// `None` for a port that is given by its name.
+/// The port of the container's HTTP readiness probe. `None` if there is no such probe, or if it refers to the port by
+/// name.
 fn readiness_port(container: &k8s::Container) -> Option<u16> {
     match container.readiness_probe.as_ref()?.http_get.as_ref()?.port {
         IntOrString::Int(port) => port.try_into().ok(),
@@ -272,7 +279,9 @@ fn condition<'a>(status: &'a PodStatus, kind: &str) -> Option<&'a PodCondition> 
     status.conditions.iter().flatten().find(|condition| condition.type_ == kind)
 }
 
-/// A container that needs longer than its liveness or startup probe allows is restarted.
+/// The longest time that a container of the app is allowed for starting: the whole budget of its startup probe, or the
+/// initial delay of its readiness or liveness probe. Kubernetes restarts a container that takes longer than its startup
+/// or liveness probe allows.
 fn start_time(spec: &PodSpec) -> SignedDuration {
     let delay = |probe: &Probe| i64::from(probe.initial_delay_seconds.unwrap_or(0));
     let tries =
@@ -314,7 +323,8 @@ impl Exit {
         let [reason, message] = [&end.reason, &end.message].map(|text| text.as_deref().unwrap_or_default());
         Some(Self {
             code: end.exit_code.into(),
-            // The second is the runtime's message if the limit is too low even for the start.
+            // If the memory limit is too low even for the start, the reason is not `OOMKilled`, and only the runtime's
+            // message says so.
             is_out_of_memory: reason == "OOMKilled" || message.contains("OOM-killed"),
             started: end.started_at.as_ref().map(|time| time.0),
             at: end.finished_at.as_ref().map(|time| time.0),
@@ -324,7 +334,8 @@ impl Exit {
 }
 
 impl Obstacle {
-    /// A sidecar that has failed is blamed first, because many apps exit without it.
+    /// Picks the most relevant reason why a pod is not ready. A failed sidecar takes precedence over other containers,
+    /// because many apps exit when their sidecar is missing.
     fn of(status: &PodStatus) -> Self {
         if let Some(scheduled) = condition(status, "PodScheduled").filter(|scheduled| scheduled.status == "False") {
             return Self::NoNode(quote(scheduled.message.as_deref().unwrap_or_default()));

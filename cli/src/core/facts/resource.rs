@@ -1,4 +1,5 @@
-//! Dapr's resources, the apps that use them, and their findings.
+//! Dapr's resources, such as Components and Subscriptions, and the `Survey`, which combines them with the apps' pods
+//! and workloads and with the findings of the rules of `analyze`.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
@@ -20,19 +21,19 @@ pub struct Resource {
     pub namespace: String,
     pub kind: &'static str,
     pub name: String,
-    /// Kubernetes counts the changes of its content.
+    /// The object's `metadata.generation`, which Kubernetes increments with each change of its content.
     pub generation: Option<u64>,
     #[serde(skip)]
     pub is_actor_store: bool,
     #[serde(skip)]
     pub backends: Vec<Backend>,
-    /// Of a Component.
+    /// For a Component, its `spec.type`, such as `state.redis`.
     #[serde(rename = "type", skip_serializing_if = "Option::is_none")]
     pub component_type: Option<String>,
-    /// Of a Subscription.
+    /// For a Subscription, its topic and pub/sub.
     #[serde(flatten)]
     pub topic: Option<Topic>,
-    /// Empty: all apps of the namespace.
+    /// The app IDs to which the resource is restricted. If empty, all apps of the namespace get it.
     pub scopes: Vec<String>,
 }
 
@@ -42,7 +43,8 @@ pub struct Topic {
     pub topic: String,
 }
 
-/// The pods and resources of some namespaces, and what is wrong with them.
+/// The apps' pods and workloads and the Dapr resources of one namespace or all, with the mistakes that the rules have
+/// found in them.
 #[derive(Debug, Default)]
 pub struct Survey {
     pub pods: Vec<Pod>,
@@ -53,9 +55,10 @@ pub struct Survey {
     inventory: Inventory,
 }
 
-/// A kind of objects that could not be read.
+/// A kind of object that could not be read, so that the result may be incomplete.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Gap {
+    /// The plural name of the kind, such as `pods`.
     pub plural: &'static str,
     pub reason: Unseen,
 }
@@ -76,20 +79,22 @@ impl fmt::Display for Gap {
     }
 }
 
-/// One line for all of them.
+/// A one-line warning that names the kinds which could not be read, with the reason for the first. `None` if there are
+/// no gaps.
 pub fn incomplete(gaps: &[Gap]) -> Option<Block> {
     let first = gaps.first()?;
     let kinds = some(gaps.iter().map(|gap| gap.plural));
     Some(Block::warning(format!("Incomplete, without {kinds}: {}.", first.reason)))
 }
 
-/// What to say of an empty list: `none`, unless it may be empty because of a gap.
+/// The text for an empty list. It is `none` if everything was read, and "Not known." if the list may be empty only
+/// because of a gap.
 pub fn none_unless<'a>(gaps: &[Gap], none: &'a str) -> &'a str {
     if gaps.is_empty() { none } else { "Not known." }
 }
 
 impl Resource {
-    /// `None` for other objects than Dapr's.
+    /// Extracts the facts of a Dapr resource. `None` for an object of any other kind.
     pub fn read(object: &Object) -> Option<Self> {
         let (json, kind) = (object.json(), object.kind().name());
         let spec = &json["spec"];
@@ -108,12 +113,13 @@ impl Resource {
         })
     }
 
-    /// Whether its scopes allow this app of its namespace. A Configuration has none, and is chosen by the pod.
+    /// Whether the resource's scopes include this app, which must be in the same namespace. A Configuration has no
+    /// scopes and so allows every app, although only the pods that name it use it.
     pub fn allows(&self, app_id: &str) -> bool {
         self.scopes.is_empty() || self.scopes.iter().any(|scope| scope == app_id)
     }
 
-    /// Whether it is a Component whose type begins like this.
+    /// Whether the resource is a Component whose type has the prefix `start`, such as `bindings.`.
     pub fn has_type(&self, start: &str) -> bool {
         self.component_type.as_ref().is_some_and(|name| name.starts_with(start))
     }
@@ -123,7 +129,7 @@ impl Resource {
         object.kind.name() == self.kind && object.namespace == self.namespace && object.name == self.name
     }
 
-    /// Its name.
+    /// The resource's name as a table cell, linked to its web page.
     pub fn cell(&self) -> Cell {
         Cell::from(&self.name).linked(&["resources", &self.namespace, self.kind, &self.name])
     }
@@ -147,12 +153,13 @@ impl Survey {
         Self { pods, workloads, resources, findings, gaps, inventory }
     }
 
-    /// Why the objects of a kind could not be read.
+    /// Why the objects of a kind, such as `pods`, could not be read. `None` if they were read.
     pub fn gap(&self, plural: &str) -> Option<&Unseen> {
         self.gaps.iter().find(|gap| gap.plural == plural).map(|gap| &gap.reason)
     }
 
-    /// Judges anew with what only the app's sidecars know.
+    /// Adds the actor types that an app's sidecars report, which no Kubernetes object shows, and reruns the rules to
+    /// update the findings.
     pub fn add_actor_types(&mut self, namespace: &str, app_id: &str, types: Vec<String>) {
         if !types.is_empty() {
             self.inventory.add_actor_types(namespace, app_id, types);
@@ -169,7 +176,8 @@ impl Survey {
         apps
     }
 
-    /// The objects that have an error. That there is none is known only without gaps.
+    /// The names of the objects that have a finding of the severity error. If there are none but some kind could not be
+    /// read, the result is unknown rather than empty.
     pub fn faulty(&self) -> Seen<Vec<String>> {
         let errors = self.findings.iter().filter(|finding| finding.severity == Severity::Error);
         let mut objects: Vec<_> = errors.map(|finding| finding.object.to_string()).collect();
@@ -217,7 +225,7 @@ fn tone(severity: Severity) -> Tone {
     }
 }
 
-/// "2 errors": the number of the worst ones.
+/// Counts the findings of the highest severity among them, as in "2 errors".
 fn tally<'a>(findings: impl Iterator<Item = &'a Finding>) -> Cell {
     let severities: Vec<_> = findings.map(|finding| finding.severity).collect();
     severities.iter().max().map_or_else(Cell::none, |worst| {
@@ -226,7 +234,8 @@ fn tally<'a>(findings: impl Iterator<Item = &'a Finding>) -> Cell {
     })
 }
 
-/// The object of a finding, which leads to its own page or to that of its app.
+/// The object of a finding as a table cell. A Dapr resource links to its own web page, and any other object to that of
+/// its app.
 fn subject(finding: &Finding) -> Cell {
     let (object, cell) = (&finding.object, Cell::from(finding.object.to_string()));
     match finding.apps.first() {
@@ -236,7 +245,7 @@ fn subject(finding: &Finding) -> Cell {
     }
 }
 
-/// The worst come first.
+/// Builds a table of findings, the most severe first.
 pub fn findings_table(findings: &[Finding], gaps: &[Gap]) -> Block {
     let mut findings: Vec<_> = findings.iter().collect();
     findings.sort_by_key(|finding| std::cmp::Reverse(finding.severity));

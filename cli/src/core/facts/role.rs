@@ -1,6 +1,6 @@
 //! The five services of the control plane.
 
-/// The flag of a scheduler that does the work of placement.
+/// The scheduler's flag that makes it place actors, in place of the placement service.
 pub const PLACES_ACTORS: &str = "--placement-enabled";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,7 +25,7 @@ impl Role {
         }
     }
 
-    /// The name of its workload, and the label `app` of its pods.
+    /// The name of the service's Deployment or StatefulSet, which is also the value of the label `app` on its pods.
     pub fn workload(self) -> &'static str {
         match self {
             Self::Operator => "dapr-operator",

@@ -1,4 +1,5 @@
-//! A fact that was asked for, or why it is not known.
+//! The result type for anything that is read from the cluster: either the fact, or the reason why it is not known. This
+//! lets a command report what it could not read, and go on with the rest.
 
 use serde::Serialize;
 
@@ -6,11 +7,12 @@ pub type Seen<T> = Result<T, Unseen>;
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Unseen {
-    /// The text names the request.
+    /// The user lacks a permission. The text names the denied action, such as `list pods`.
     #[error("you may not {0}")]
     Forbidden(String),
     #[error("it does not exist")]
     Absent,
+    /// The deadline passed before an answer came.
     #[error("no answer within the --timeout")]
     Late,
     #[error("{0}")]
@@ -23,7 +25,7 @@ impl Serialize for Unseen {
     }
 }
 
-/// Makes the absence of an object a fact.
+/// Turns `Unseen::Absent` into `Ok(None)`, for an object that need not exist.
 pub fn optional<T>(seen: Seen<T>) -> Seen<Option<T>> {
     match seen {
         Err(Unseen::Absent) => Ok(None),
@@ -31,7 +33,7 @@ pub fn optional<T>(seen: Seen<T>) -> Seen<Option<T>> {
     }
 }
 
-/// Writes the fact itself, or `{"unknown": reason}`.
+/// Serializes a known fact as itself, and an unknown one as `{"unknown": reason}`.
 pub fn serialize<T: Serialize, S: serde::Serializer>(seen: &Seen<T>, serializer: S) -> Result<S::Ok, S::Error> {
     match seen {
         Ok(fact) => fact.serialize(serializer),

@@ -12,14 +12,15 @@ use super::seen::Seen;
 #[derive(Clone, Debug)]
 pub struct Service {
     pub role: Role,
-    /// Replicas that its workload asks for; `None` without a workload.
+    /// The desired number of replicas. `None` if the service has no Deployment or StatefulSet, and so is not installed.
     pub wanted: Option<usize>,
     pub replicas: Vec<ServicePod>,
-    /// The templates of its volume claims.
+    /// The volume claim templates of the service's StatefulSet.
     pub claims: Vec<PersistentVolumeClaim>,
-    /// Whether the first hook of an upgrade keeps Kubernetes from replacing its pods.
+    /// Whether an upgrade's first hook has stopped Kubernetes from replacing the service's pods, and its second hook
+    /// has not yet undone that.
     pub is_held: bool,
-    /// When `kubectl dapr backup` last saved its store.
+    /// For the scheduler, when `kubectl dapr backup` last saved its jobs.
     pub backed_up: Option<Timestamp>,
 }
 
@@ -27,27 +28,29 @@ pub struct Service {
 pub struct ServicePod {
     pub pod: Pod,
     pub metrics: Seen<Metrics>,
-    /// Upstream's services have none.
+    /// The replica's Raft status. Only this project's placement and scheduler report one.
     pub raft: Seen<Raft>,
 }
 
-/// The page `/readyz` of placement and the scheduler.
+/// The Raft status that a replica of placement or the scheduler reports at `/readyz`.
 #[derive(Clone, Debug, Default, Deserialize)]
 pub struct Raft {
     pub leader: Option<String>,
     pub quorum: bool,
     pub voters: usize,
-    /// On the leader: the members that have no vote or do not answer.
+    /// The members that are not voters or do not answer. Only the leader reports them.
     pub missing: Vec<String>,
-    /// Whether the scheduler has the jobs of upstream's.
+    /// Only for the scheduler: `false` until it has taken over the jobs of upstream's scheduler, or found that there
+    /// are none.
     pub complete: Option<bool>,
-    /// What is damaged in the scheduler's store.
+    /// A description of the damage, if the scheduler's store is damaged.
     pub damage: Option<String>,
-    /// Of that store. Earlier releases do not tell it.
+    /// The state of the scheduler's store, such as `unavailable` or `replaced`. Earlier releases do not report it.
     pub health: Option<String>,
-    /// `None` for placement, and for a scheduler of an earlier release, which does not tell of damage either.
+    /// The free space on the scheduler's volume. `None` for placement, and for a scheduler of an earlier release, which
+    /// does not report damage either.
     pub room: Option<Room>,
-    /// The replica has dropped a torn write, and does not vote yet.
+    /// Whether the replica has dropped an incomplete last write from its log, and does not vote yet.
     #[serde(default)]
     pub abstains: bool,
 }
@@ -80,24 +83,26 @@ impl Service {
         self.replicas.iter().filter_map(|replica| Some((&replica.pod, replica.metrics.as_ref().ok()?)))
     }
 
-    /// The pages `/readyz` of the replicas that answered, ready or not, each with its pod.
+    /// The Raft status of each replica that answered `/readyz`, whether it is ready or not, with its pod.
     pub fn states(&self) -> impl Iterator<Item = (&Pod, &Raft)> {
         self.replicas.iter().filter_map(|replica| Some((&replica.pod, replica.raft.as_ref().ok()?)))
     }
 
-    /// The names of the replicas whose state meets the condition.
+    /// The pod names of the replicas whose Raft status meets the condition.
     pub fn named(&self, condition: impl Fn(&Raft) -> bool) -> Vec<&str> {
         self.states().filter(|(_, state)| condition(state)).map(|(pod, _)| pod.name.as_str()).collect()
     }
 
-    /// Why there are no metrics.
+    /// Explains why a metric is missing: the error of the first replica that could not be scraped, or else that no
+    /// replica reports it.
     pub fn silence(&self) -> String {
         let reason = self.replicas.iter().find_map(|replica| replica.metrics.as_ref().err());
         reason.map_or_else(|| "no replica reports it".into(), ToString::to_string)
     }
 }
 
-/// The services whose work no ready pod does. The scheduler may do that of placement.
+/// Returns the services that have no ready pod. Placement does not count as stopped if a ready scheduler places the
+/// actors instead.
 pub fn stopped(pods: &[(Role, Vec<Pod>)]) -> Vec<Role> {
     let ready = || pods.iter().flat_map(|(role, pods)| pods.iter().filter(|pod| pod.is_ready).map(|pod| (*role, pod)));
     let is_served =

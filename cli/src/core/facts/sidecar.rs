@@ -1,4 +1,5 @@
-//! What a sidecar says about itself. Only this shows what it has loaded: it acknowledges nothing to the operator.
+//! The state of a sidecar, from its pod and from its metadata API, and the table of the command `sidecars`. Only the
+//! metadata shows which resources a sidecar has loaded, because it acknowledges nothing to the operator.
 
 use serde::{Deserialize, Serialize};
 
@@ -10,7 +11,7 @@ use crate::core::jobs::INTERNAL;
 use crate::core::output::view::{Block, Cell, Tone};
 use crate::core::output::words::minor_version;
 
-/// The answer to `/v1.0/metadata`, without the fields in which an app may have put values.
+/// The sidecar's answer to `/v1.0/metadata`. Fields in which an app may have stored its own values are left out.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Metadata {
@@ -37,7 +38,8 @@ pub struct Named {
 pub struct Subscription {
     pub pubsubname: String,
     pub topic: String,
-    /// `DECLARATIVE`, `PROGRAMMATIC` or `STREAMING`.
+    /// How the subscription was made: `DECLARATIVE` by a Subscription resource, or `PROGRAMMATIC` or `STREAMING` by the
+    /// app's code.
     #[serde(rename = "type")]
     pub origin: String,
 }
@@ -71,33 +73,36 @@ pub struct Sidecar {
     pub namespace: String,
     pub app_id: String,
     pub pod: String,
-    /// The address under which placement knows it.
+    /// The address under which placement knows the sidecar: the pod's IP with the internal gRPC port.
     pub host: Option<String>,
     pub version: Option<String>,
     pub is_running: bool,
     pub ready: bool,
     pub restarts: u64,
     pub problem: Option<String>,
+    /// How the sidecar's trust anchors relate to those that sentry publishes.
     pub roots: Option<Trust>,
     pub configuration: Option<String>,
     #[serde(skip)]
     pub is_native: bool,
-    /// The name and the key of the Secret with the token that its API asks for.
+    /// The name and the key of the Secret with the token that the sidecar's API requires.
     #[serde(skip)]
     pub api_token: Option<(String, String)>,
+    /// The sidecar's metadata, or why it could not be read.
     #[serde(serialize_with = "seen::serialize")]
     pub reported: Seen<Metadata>,
 }
 
 impl ActiveActors {
-    /// Whether it is one of the types that run an app's workflows.
+    /// Whether this is one of daprd's internal actor types, which run an app's workflows.
     pub fn is_internal(&self) -> bool {
         self.actor_type.starts_with(INTERNAL)
     }
 }
 
 impl Metadata {
-    /// Whether it lists the resource; `None` if its release does not list this kind.
+    /// Whether the sidecar lists the resource as loaded. `None` if its version of daprd does not list resources of this
+    /// kind.
     pub fn has(&self, resource: &Resource) -> Option<bool> {
         let list = match resource.kind {
             "Component" => &self.components,
@@ -114,21 +119,23 @@ impl Metadata {
         Some(list.iter().any(|named| named.name == resource.name))
     }
 
-    /// A build without a number is taken for a new one.
+    /// Whether the sidecar is daprd 1.18 or later. A build without a version number is assumed to be new.
     pub fn is_since_1_18(&self) -> bool {
         minor_version(&self.runtime_version).is_none_or(|version| version >= (1, 18))
     }
 
-    /// Whether it loads resources that are created after its start. The list includes features that are on by default.
+    /// Whether hot reload is on, so that the sidecar loads resources that are created after its start.
+    /// `enabled_features` also lists the features that are on by default.
     pub fn reloads(&self) -> bool {
         self.enabled_features.iter().any(|feature| feature == "HotReload")
     }
 
-    /// Whether the app has not yet opened its port and passed its first health check.
+    /// Whether the sidecar is still waiting for the app to open its port and pass its first health check.
     pub fn awaits_app(&self) -> bool {
         self.actor_runtime.runtime_status == "INITIALIZING"
     }
 
+    /// Whether the sidecar is connected to placement.
     pub fn is_placed(&self) -> bool {
         self.actor_runtime.placement == "placement: connected"
     }
@@ -165,18 +172,19 @@ impl Sidecar {
         }
     }
 
-    /// The types that its app has announced, also if it does not host them.
+    /// The actor types that the app has registered with its sidecar, even if the sidecar does not currently host them.
     pub fn actor_types(&self) -> impl Iterator<Item = &ActiveActors> {
         self.reported.iter().flat_map(|reported| &reported.actor_runtime.active_actors)
     }
 
-    /// Whether it has actor types, but none of `components` is its actor state store.
+    /// Whether the sidecar has actor types, but none of `components` is an actor state store for its app.
     pub fn lacks_actor_store(&self, components: &[Resource]) -> bool {
         let is_its = |store: &Resource| store.namespace == self.namespace && store.allows(&self.app_id);
         self.actor_types().next().is_some() && !components.iter().any(|one| one.is_actor_store && is_its(one))
     }
 
-    /// Whether placement gives it actors. daprd 1.18 lists its types also while it takes none for lack of a store.
+    /// Whether the sidecar can host actors, for which it must be connected to placement. daprd 1.18 and later also need
+    /// an actor state store: without one they still list their types, but host no actors.
     pub fn is_host(&self, components: Option<&[Resource]>) -> bool {
         let has_no_store = || components.is_some_and(|components| self.lacks_actor_store(components));
         self.reported.as_ref().is_ok_and(|it| it.is_placed() && !(it.is_since_1_18() && has_no_store()))
@@ -195,14 +203,15 @@ impl Sidecar {
         }
     }
 
-    /// The number of the scheduler's replicas that it knows.
+    /// A table cell with the number of scheduler replicas that the sidecar lists as connected.
     pub fn schedulers(&self) -> Cell {
         Cell::or_none(
             self.reported.as_ref().ok().map(|reported| reported.scheduler.connected_addresses.len().to_string()),
         )
     }
 
-    /// What is wrong with it, or why it does not report.
+    /// A table cell with the pod's problem, or else with the reason why the sidecar's metadata could not be read.
+    /// `None` if all is well.
     pub fn complaint(&self) -> Option<Cell> {
         let silence =
             self.reported.as_ref().err().map(|reason| Cell::toned(format!("no report: {reason}"), Tone::Warning));
@@ -225,7 +234,7 @@ const COLUMNS: [&str; 13] = [
     "address",
     "configuration",
 ];
-/// The others are only in the wide table.
+/// The number of leading `COLUMNS` in the default table. The others appear only with `-o wide`.
 const NARROW: usize = 10;
 
 fn table(sidecars: &[Sidecar], columns: &'static [&'static str]) -> Vec<Block> {

@@ -1,6 +1,7 @@
-//! The facts of a workload that has pods of an app, or should have them.
+//! The facts about a workload whose pods belong to a Dapr app, or are meant to.
 //!
-//! It reads the JSON that the rules have, in which five kinds share most fields.
+//! They are read from the untyped JSON that the rules of `analyze` use, because Deployments, StatefulSets, DaemonSets,
+//! Jobs and CronJobs share most of these fields.
 
 use jiff::Timestamp;
 use rules::{Finding, Kind, Object, Severity};
@@ -16,22 +17,27 @@ pub struct Workload {
     pub kind: Kind,
     pub name: String,
     pub app_id: String,
-    /// Pods that should run now.
+    /// The number of pods that should be running now.
     pub wanted: usize,
-    /// Whether it has fewer pods than it wants, ready or not.
+    /// Whether fewer pods exist than `wanted`, counting both ready and unready ones.
     pub lacks_pods: bool,
-    /// Whether a mistake in its annotations keeps its pods from asking for a sidecar.
+    /// Whether the workload is meant to use Dapr, but a mistake in its annotations keeps its pods from asking for a
+    /// sidecar.
     pub is_bare: bool,
-    /// The last answer of the API server to a new pod, and since when it refuses them. Only a Deployment tells.
+    /// If the API server rejects the workload's new pods: its last error message, and when the rejections began. Only a
+    /// Deployment reports this in its status.
     pub refusal: Option<(String, Option<Timestamp>)>,
-    /// The CronJob of a Job.
+    /// The name of the workload's first owner. For a Job, that is its CronJob.
     pub owner: Option<String>,
-    /// Whether it is a CronJob that starts no Job beside a running one.
+    /// Whether this is a CronJob that a never-ending Job would block: its `concurrencyPolicy` is `Forbid`, and its Jobs
+    /// have no deadline.
     pub is_exclusive: bool,
 }
 
 impl Workload {
-    /// `None` for other objects, and for a workload without Dapr. `errors`: the findings that are errors.
+    /// Extracts the facts of a workload. `None` for other kinds, and for a workload that does not use Dapr or is being
+    /// deleted. `errors` are the findings of the severity error, which reveal a workload whose Dapr annotations are
+    /// wrong.
     pub fn read(object: &Object, errors: &[&Finding]) -> Option<Self> {
         let (json, kind) = (object.json(), object.kind());
         let (spec, status) = (&json["spec"], &json["status"]);
@@ -56,7 +62,8 @@ impl Workload {
             errors.iter().any(|finding| is_about(finding, kind, object.namespace(), object.name())).then(|| id.into())
         };
         let app_id = match asked.clone().or_else(meant)? {
-            // Each pod is an app with its own name. The pods of the other kinds have no name yet, and are refused.
+            // Without an app ID, each pod of a StatefulSet is an app of its own, named after the pod. The pods of the
+            // other kinds have no name yet at admission and are rejected, so the workload's name stands in.
             id if id.is_empty() && kind == Kind::StatefulSet => return None,
             id if id.is_empty() => object.name().into(),
             id => id,
@@ -77,7 +84,7 @@ impl Workload {
         })
     }
 
-    /// "Deployment/cart".
+    /// The kind and the name, as in "Deployment/cart".
     pub fn title(&self) -> String {
         format!("{}/{}", self.kind.name(), self.name)
     }

@@ -1,4 +1,5 @@
-//! Why the actors and workflows of an app do not run, or run in the wrong app.
+//! Finds out why an app's actors and workflows do not run: it lacks an actor state store, or its sidecar is not
+//! connected to placement. It also finds actor types that several apps host by mistake.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -11,7 +12,7 @@ use crate::core::facts::sidecar::Metadata;
 use crate::core::jobs::INTERNAL;
 use crate::core::output::words::some;
 
-/// The apps that host each actor type of a namespace.
+/// The IDs of the apps that host each actor type, keyed by namespace and type.
 pub struct Hosts<'a>(HashMap<(&'a str, &'a str), BTreeSet<&'a str>>);
 
 impl<'a> Hosts<'a> {
@@ -32,7 +33,8 @@ fn lacks_store(app: &Subject<'_>) -> bool {
     app.survey.gap("components").is_none() && !app.resources().any(|resource| resource.is_actor_store)
 }
 
-/// Older sidecars run actors without state.
+/// Whether the sidecar hosts no actors because its app lacks an actor state store. That applies from daprd 1.18 on.
+/// Older sidecars still run actors, but without state.
 fn hosts_nothing(app: &Subject<'_>, sidecar: Running<'_>) -> bool {
     sidecar.reported().is_some_and(Metadata::is_since_1_18) && lacks_store(app)
 }
@@ -56,8 +58,10 @@ pub fn causes(app: &Subject<'_>, hosts: &Hosts<'_>) -> Vec<Cause> {
     of_pods.chain(shared).collect()
 }
 
+/// The cause if a sidecar has actor types, but lacks an actor state store or a connection to placement.
 fn unplaced(app: &Subject<'_>, sidecar: Running<'_>) -> Option<Cause> {
-    // An SDK may register a worker for workflows that the app never uses.
+    // A missing store is a fault only for the app's own actor types, because an SDK may register a workflow worker that
+    // the app never uses.
     let own = sidecar.actor_types().find(|name| !name.starts_with(INTERNAL));
     let what = own.map_or_else(|| "workflows".into(), |name| format!("the actor type {name}"));
     let reported = sidecar.reported().filter(|_| sidecar.actor_types().next().is_some())?;
@@ -68,7 +72,8 @@ fn unplaced(app: &Subject<'_>, sidecar: Running<'_>) -> Option<Cause> {
     }
     (!reported.is_placed() && reported.actor_runtime.runtime_status == "RUNNING").then(|| {
         let message = format!("it has {what}, but its sidecar is not connected to placement");
-        // A sidecar is not connected for a moment whenever the leader changes.
+        // Every change of placement's leader disconnects sidecars briefly. So this is a fault only if the log has at
+        // least five failed attempts, the last within a minute.
         let mut failures = sidecar.log().into_iter().flat_map(|log| log.with(&["Failed to connect to placement"]));
         let keeps_failing =
             failures.next().is_some_and(|line| !app.has_lasted(line.time, GRACE)) && failures.nth(3).is_some();

@@ -1,4 +1,5 @@
-//! Why calls do not reach an app whose pods are ready.
+//! Finds out why calls do not reach an app whose pods are ready: a failing app health check, a wrong protocol, a
+//! missing app port, a missing or wrong Service, or a sidecar API that listens only on loopback.
 
 use rules::Kind;
 
@@ -13,7 +14,8 @@ use crate::core::traffic;
 pub fn causes(app: &Subject<'_>, apps: &[Subject<'_>]) -> Vec<Cause> {
     let of = |sidecar: Running<'_>, cause: Option<Cause>| Some(cause?.of(sidecar.pod));
     let unhealthy: Vec<_> = app.serving().filter_map(|one| of(one, failing_health_check(app, one))).collect();
-    // An app may take some of its pods out of service in this way.
+    // An app may fail the health check on purpose to take some pods out of service, so it is a fault only if all ready
+    // pods fail it.
     let are_all = unhealthy.len() == app.ready();
     let unhealthy = unhealthy.into_iter().map(|cause| cause.only_if(are_all));
     unhealthy
@@ -22,7 +24,8 @@ pub fn causes(app: &Subject<'_>, apps: &[Subject<'_>]) -> Vec<Cause> {
         .collect()
 }
 
-/// Only its callers count these calls.
+/// The cause if other apps call this app although it has no `dapr.io/app-port`. Only the callers' sidecars count such
+/// calls, so their metrics are searched.
 fn no_port(app: &Subject<'_>, apps: &[Subject<'_>]) -> Option<Cause> {
     app.lacks_port().then_some(())?;
     let neighbours = apps.iter().filter(|other| other.namespace == app.namespace);
@@ -36,7 +39,8 @@ fn no_port(app: &Subject<'_>, apps: &[Subject<'_>]) -> Option<Cause> {
     )
 }
 
-/// It works if a proxy in the pod passes the requests on.
+/// A note if an Ingress routes to the sidecar's API, while that listens only on loopback. It is no fault, because a
+/// proxy in the pod may pass the requests on.
 fn closed_api(app: &Subject<'_>) -> Option<Cause> {
     let ingress = app.evidence.surroundings.ingress(app.namespace, &format!("{}-dapr", app.id))?;
     let mut addresses = app.serving().next()?.daprd.flag("--dapr-listen-addresses")?.split(',');
@@ -47,7 +51,9 @@ fn closed_api(app: &Subject<'_>) -> Option<Cause> {
         .then(|| Cause::note("ApiOnLoopback", message, fix))
 }
 
-/// daprd logs no failure of a check that has never succeeded.
+/// The cause if the app fails the sidecar's app health check. daprd logs no failure for a check that has never
+/// succeeded. So it also counts as failing if the probes have started without a success, or if a ready sidecar still
+/// waits for its app.
 pub fn failing_health_check(app: &Subject<'_>, sidecar: Running<'_>) -> Option<Cause> {
     let daprd = Some(sidecar.daprd).filter(|daprd| daprd.has_switch("--enable-app-health-check"))?;
     let line = sidecar.standing(&["App entered un-healthy", "App health probes starting"], &["App entered healthy"]);
@@ -69,7 +75,8 @@ pub fn failing_health_check(app: &Subject<'_>, sidecar: Running<'_>) -> Option<C
     Some(Cause::fault("AppUnhealthy", message, fix).since(since).only_if(app.has_lasted(since, GRACE)))
 }
 
-/// Shows when daprd asks the app for its subscriptions, which it does only if it has a pub/sub.
+/// The cause if the app does not speak the protocol of `dapr.io/app-protocol`. That shows in the log when daprd asks
+/// the app for its subscriptions, which it does only if it has a pub/sub Component.
 pub fn wrong_protocol(sidecar: Running<'_>) -> Option<Cause> {
     let line = sidecar.logged(&["error getting topic list from app", "failed to subscribe to topics"])?;
     let (used, spoken) = match () {
@@ -81,7 +88,9 @@ pub fn wrong_protocol(sidecar: Running<'_>) -> Option<Cause> {
     Some(Cause::fault("WrongProtocol", message, format!("set dapr.io/app-protocol: {spoken}")).since(line.time))
 }
 
-/// Other sidecars find the app by its Service. An app without a port is not called, and one with a port need not be.
+/// The cause if the Service `<app ID>-dapr`, through which other sidecars find the app, is missing or selects none of
+/// its pods. Apps without an app port are skipped, because they cannot be called. A missing Service may be only a note,
+/// because even an app with a port may have no callers.
 fn service(app: &Subject<'_>) -> Option<Cause> {
     let called = |sidecar: &Running<'_>| sidecar.daprd.app_port().is_some() && app.has_lasted(sidecar.pod.since, GRACE);
     let pods: Vec<&Pod> = app.serving().filter(called).map(|sidecar| sidecar.pod).collect();

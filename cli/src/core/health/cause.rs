@@ -1,4 +1,5 @@
-//! One thing that is wrong with an app, and what to do.
+//! One problem of an app, with its fix. A cause is either a fault, which makes the app count as broken, or a note,
+//! which can also occur in a working app.
 
 use jiff::Timestamp;
 use serde::Serialize;
@@ -9,22 +10,23 @@ use crate::core::traffic::Peer;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Cause {
-    /// Such as `AppPortClosed`, or the code of a rule. It stays the same in later releases.
+    /// An identifier such as `AppPortClosed`, or the code of a rule of `analyze`. It is stable across releases.
     pub reason: &'static str,
-    /// Otherwise it is a note: the app may work.
+    /// Whether the cause is a fault. Otherwise it is a note, and the app may well work.
     pub is_fault: bool,
     pub message: String,
     pub fix: String,
     pub since: Option<Timestamp>,
-    /// Empty if it concerns the whole app.
+    /// The names of the affected pods. Empty if the cause concerns the whole app.
     pub pods: Vec<String>,
-    /// The Component that has failed.
+    /// The name of the Component that has failed, if the cause is about one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub component: Option<String>,
-    /// What fails now, such as "the Component store". Other apps may have the same.
+    /// Names what fails now, such as "the Component store". Causes of different apps with the same text are reported as
+    /// one failure.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failing: Option<String>,
-    /// The requests that fail.
+    /// The targets of the failing requests, such as Components, topics or other apps.
     #[serde(skip)]
     pub peers: Vec<Peer>,
 }
@@ -40,20 +42,23 @@ impl Cause {
         Self::fault(reason, message, fix).only_if(false)
     }
 
-    /// Otherwise it becomes a note.
+    /// Downgrades the cause to a note unless `is_fault` holds.
     pub(super) fn only_if(self, is_fault: bool) -> Self {
         Self { is_fault: self.is_fault && is_fault, ..self }
     }
 
+    /// Sets the time at which the problem began, unless the cause has one already.
     pub(super) fn since(self, since: Option<Timestamp>) -> Self {
         Self { since: self.since.or(since), ..self }
     }
 
+    /// Attributes the cause to a single pod.
     pub(super) fn of(self, pod: &Pod) -> Self {
         Self { pods: vec![pod.name.clone()], ..self }
     }
 
-    /// Pods with the same reason share the words of the first one.
+    /// Merges equivalent causes, such as the same reason in several pods. A merged cause keeps the message and fix of
+    /// the first one, and gets the earliest start and all the pods.
     pub(super) fn merged(causes: impl Iterator<Item = Self>) -> Vec<Self> {
         let mut merged: Vec<Self> = Vec::new();
         for cause in causes {

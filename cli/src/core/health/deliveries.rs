@@ -1,4 +1,6 @@
-//! Whether an app fails on all messages of a topic, or only on one that comes again and again.
+//! Judges failing deliveries of pub/sub messages to an app. It distinguishes an app that fails on every message of a
+//! topic, which can be a fault, from one that fails only on some, such as a single message that is redelivered again
+//! and again.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +11,8 @@ use super::symptom::{Extent, FAILURES, PAUSE, Streak};
 use crate::core::facts::log::{Line, Log};
 use crate::core::traffic::{Kind, Peer};
 
-/// Parts of the lines about deliveries. They have the app's answer, which may be private, so only its status is shown.
+/// Substrings that identify daprd's log lines about message deliveries. Those lines include the app's response, which
+/// may be private, so only its status code is ever shown.
 pub const LINES: [&str; 4] = ["pub/sub event", "subscribed message", "bulk subscribe event", "rocessing Kafka message"];
 const REASON: &str = "MessagesRefused";
 
@@ -22,6 +25,8 @@ fn status(line: &Line) -> Option<u16> {
     line.message.rsplit_once("status code returned: ")?.1.get(..3)?.parse().ok()
 }
 
+/// The fault for an app that answers messages with `status`. `which` says which messages, such as "every message of
+/// orders".
 fn refusal(which: &str, status: Option<u16>) -> Cause {
     let answer = status.map_or_else(|| "an error".into(), |status| status.to_string());
     let (effect, fix) = match status {
@@ -34,14 +39,18 @@ fn refusal(which: &str, status: Option<u16>) -> Cause {
     Cause::fault(REASON, format!("the app answers {which} with {answer}{effect}"), fix)
 }
 
-/// The log alone does not tell whether other messages succeed.
+/// A note about failed deliveries for a sidecar whose metrics are not available. It is never a fault, because the log
+/// alone does not show whether other messages succeed.
 pub fn uncounted(app: &Subject<'_>, sidecar: Running<'_>) -> Option<Cause> {
     let streak = Streak::of(failures(sidecar).filter(|_| sidecar.reading().is_none()), app.evidence.now, RECENT);
     let cause = refusal("some messages", streak.0.iter().copied().find_map(status));
     Some(cause.since(Some(streak.since()?)).only_if(false))
 }
 
-/// Whether messages that were published meanwhile were for this pod. Kafka holds them back behind one that fails.
+/// Whether new messages were published between the scrapes that this pod should have processed, but cannot have.
+///
+/// With Kafka, any new message counts, because it waits behind the failing one. With other brokers, at least two must
+/// have been published while all deliveries to the app's only ready pod failed.
 fn misses_new_ones(target: &Target<'_, '_>) -> bool {
     let is = |type_name| target.component().is_some_and(|one| one.has_type(type_name));
     let topic = Peer { kind: Kind::Publish, ..target.symptom.peer.clone() };
@@ -71,7 +80,8 @@ pub fn cause(target: &Target<'_, '_>) -> Option<Cause> {
         _ => symptom.seconds > 0.0 && misses_new_ones(target),
     };
     let status = streak.0.iter().copied().find_map(status);
-    // A Subscription without scopes also reaches apps that lack its route.
+    // A Subscription without scopes also applies to apps that were never meant to have its route, so their 404 is no
+    // fault.
     let is_for_all =
         app.resources().any(|one| one.scopes.is_empty() && one.topic.as_ref().is_some_and(|one| one.topic == topic));
     let has_lasted = streak.repeats_for(GRACE) || symptom.is_watched();

@@ -1,4 +1,5 @@
-//! What the verdict needs besides the objects of the survey.
+//! The input for judging the health of apps, apart from the pods, workloads and resources in the `Survey`: the
+//! sidecars' answers, Events, Services and jobs.
 
 use std::collections::HashMap;
 
@@ -18,9 +19,9 @@ use crate::core::traffic::{Counts, Peer, Reading};
 #[derive(Debug)]
 pub struct Evidence {
     pub now: Timestamp,
-    /// By "namespace/pod". A pod that is missing was not asked in time.
+    /// The answers of each sidecar, by "namespace/pod". A running sidecar that is missing here was not asked in time.
     pub answers: HashMap<String, Answers>,
-    /// The warnings.
+    /// The Kubernetes Events of the type Warning.
     pub events: Seen<Vec<Event>>,
     /// The `spec` of each Service whose name ends in `-dapr`, by "namespace/name".
     pub services: Seen<HashMap<String, ServiceSpec>>,
@@ -30,14 +31,15 @@ pub struct Evidence {
     pub surroundings: Surroundings,
 }
 
-/// What a sidecar tells.
+/// What was read from one sidecar: its metadata, its log and its metrics.
 #[derive(Clone, Debug)]
 pub struct Answers {
     pub reported: Seen<Metadata>,
     pub log: Seen<Log>,
-    /// That of the run before, if it runs again after an exit and is not ready.
+    /// The log of the previous run. It is read only if the sidecar is running again after an exit.
     pub former_log: Option<Seen<Log>>,
-    /// `None` if it has no metrics, or is not ready.
+    /// The request counters from the sidecar's metrics. `None` if its metrics are turned off, or if the pod is not
+    /// ready.
     pub counters: Option<Seen<Reading>>,
 }
 
@@ -46,17 +48,17 @@ impl Answers {
         self.counters.as_ref()?.as_ref().ok()
     }
 
-    /// What it has counted since it started.
+    /// The requests that the sidecar has counted since it started, by peer.
     pub fn flows(&self) -> impl Iterator<Item = (&Peer, &Counts)> {
         self.reading().into_iter().flat_map(|reading| &reading.total)
     }
 
-    /// Whether it has counted or logged a failure of this Component.
+    /// Whether the sidecar has counted or logged a failure of the Component `name`.
     pub fn blames(&self, name: &str) -> bool {
         self.flows().any(|(peer, it)| peer.name == name && it.errors > 0.0) || self.complaining().any(|it| it == name)
     }
 
-    /// The Components that have logged failures.
+    /// The names of the Components that have logged failures, once for each such line.
     fn complaining(&self) -> impl Iterator<Item = &str> {
         self.log.iter().flat_map(Log::failures).filter_map(|line| line.component.as_deref())
     }

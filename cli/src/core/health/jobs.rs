@@ -1,4 +1,5 @@
-//! Why jobs and reminders do not reach an app.
+//! Finds out why jobs and reminders do not reach an app, from the scheduler's records and the sidecars' logs. A *tick*
+//! is one time at which a job is due. The scheduler *gives up* a tick when its last delivery attempt has failed.
 
 use jiff::SignedDuration;
 
@@ -9,11 +10,12 @@ use crate::core::facts::role::Role;
 use crate::core::jobs::{JANITOR, Job, title};
 use crate::core::output::words::{count, some};
 
-/// By default a tick is given up after three retries, so a job with more has a policy that insists on it.
+/// The number of failed attempts from which a job is reported as failing. By default a tick is given up after three
+/// retries, so a job that gets this far has a failure policy that keeps retrying.
 const ATTEMPTS: u32 = 5;
-/// Ticks of a job that are given up in a row before that is a fault.
+/// The number of consecutive ticks of a job that must be given up before that is a fault.
 const LOST_TICKS: u32 = 3;
-/// A job that was given up is noted for so long.
+/// For how long after its last failure a job that was given up is shown as a note.
 const NOTED_FOR: SignedDuration = SignedDuration::from_hours(1);
 
 pub fn causes(app: &Subject<'_>) -> Vec<Cause> {
@@ -25,6 +27,7 @@ pub fn causes(app: &Subject<'_>) -> Vec<Cause> {
     failing(app).or_else(|| late(app)).into_iter().chain(lost).collect()
 }
 
+/// The cause if a sidecar cannot deliver jobs: the app has no port or no handler, or the log shows a recent failure.
 fn refused(app: &Subject<'_>, sidecar: Running<'_>) -> Option<Cause> {
     if sidecar.daprd.app_port().is_none() {
         let names: Vec<_> = app.jobs.iter().filter(|job| job.actor.is_none()).map(|job| &job.name).collect();
@@ -50,11 +53,13 @@ fn refused(app: &Subject<'_>, sidecar: Running<'_>) -> Option<Cause> {
     Some(Cause::note("JobsFail", line.quote(), "the app's log tells why").since(line.time))
 }
 
+/// The command that lists the app's jobs, for use in advice.
 fn list(app: &Subject<'_>) -> String {
     format!("kubectl dapr jobs --namespace {} --app {}", app.namespace, app.id)
 }
 
-/// One actor or workflow that fails says little about the app.
+/// The cause if a job or reminder has failed at least `ATTEMPTS` times in a row. For a reminder it is only a note,
+/// because one failing actor or workflow says little about the app.
 fn failing(app: &Subject<'_>) -> Option<Cause> {
     let jobs: Vec<&&Job> = app.jobs.iter().filter(|job| job.failed_attempts >= ATTEMPTS && app.ready() > 0).collect();
     let job = jobs.iter().find(|job| job.actor.is_none()).or(jobs.first())?;
@@ -65,11 +70,14 @@ fn failing(app: &Subject<'_>) -> Option<Cause> {
     Some(cause.since(since).only_if(job.actor.is_none() && app.has_lasted(since, GRACE)))
 }
 
-/// A fault only while a recurring job of the app has had no good tick since.
+/// The cause if the scheduler has given up ticks of the app's jobs or reminders. It is a fault only for a recurring job
+/// that has lost `LOST_TICKS` ticks in a row, and has had no successful tick since.
 fn given_up(app: &Subject<'_>) -> Option<Cause> {
     let keeps_failing = |lost: &GivenUp| {
         let is_it = |job: &&&Job| job.actor.is_none() && job.name == lost.name;
-        // A job that was scheduled again counts from zero. The jobs were read a moment before the failures.
+        // The job has had no later tick if its count equals that of the failure, or is one lower because the jobs were
+        // read a moment before the failures. A still lower count means that the job was scheduled anew, and counts from
+        // zero again.
         let has_no_later_tick = |job: &&Job| matches!(lost.finished_ticks.checked_sub(job.finished_ticks), Some(0 | 1));
         lost.actor.is_none()
             && lost.ticks_in_a_row >= LOST_TICKS
@@ -88,17 +96,19 @@ fn given_up(app: &Subject<'_>) -> Option<Cause> {
         "mend the app's handler, or give the job a failure policy with more retries; `{}` lists them",
         list(app)
     );
-    // Of several ticks, only the last one's time is known.
+    // Only the time of the last lost tick is known, so the start is unknown if there were several.
     let since = (lost.ticks_in_a_row == 1).then_some(lost.last_failure);
     Some(Cause::fault("JobsGivenUp", message, fix).since(since).only_if(keeps_failing(lost)))
 }
 
-/// A job is also late while the app works on it, and jobs outlive the apps that have scheduled them.
+/// A note if jobs or reminders have been due for over a minute. It is never a fault: a job also stays due while the app
+/// works on it, and jobs outlive the apps that scheduled them.
 fn late(app: &Subject<'_>) -> Option<Cause> {
     let are_all_known = app.running().all(|sidecar| sidecar.reported().is_some());
     let is_hosted = |name: &str| app.running().flat_map(Running::actor_types).any(|hosted| hosted == name);
     let has_no_host = |job: &Job| are_all_known && job.actor_type().is_some_and(|name| !is_hosted(name));
-    // An activity may run for hours.
+    // A workflow's activity may run for hours, so workflow reminders count as late only if no sidecar hosts their actor
+    // type.
     let is_late = |job: &&&Job| app.has_lasted(job.due, GRACE) && (job.workflow_app().is_none() || has_no_host(job));
     let late: Vec<_> = app.jobs.iter().filter(is_late).collect();
     let job = late.first()?;

@@ -1,4 +1,4 @@
-//! Why an app whose pods are ready lacks a Component, or does not get its messages.
+//! Finds out why an app whose pods are ready lacks a Component, or does not get its pub/sub messages or binding events.
 
 use std::collections::BTreeMap;
 
@@ -28,7 +28,8 @@ fn has_loaded(reported: &Metadata, name: &str) -> bool {
     reported.components.iter().any(|component| component.name == name)
 }
 
-/// A sidecar is ready without a Component that has `ignoreErrors`, and without the pub/sub that the app's code names.
+/// The causes for Components that a sidecar lacks although it is ready. That happens if a Component with `ignoreErrors`
+/// failed to start, or if the app's code subscribes through a pub/sub that the sidecar does not have.
 fn missing_components(app: &Subject<'_>, sidecar: Running<'_>) -> Vec<Cause> {
     let Some(reported) = sidecar.reported() else { return Vec::new() };
     let mut failed = BTreeMap::new();
@@ -59,7 +60,8 @@ fn missing_components(app: &Subject<'_>, sidecar: Running<'_>) -> Vec<Cause> {
     ignored.chain(unserved).collect()
 }
 
-/// A Subscription without scopes also reaches the apps for which it is not meant.
+/// The cause if a Subscription names the app in its scopes, but the app has no port on which to receive the messages.
+/// Subscriptions without scopes are ignored, because they also apply to apps for which they are not meant.
 fn no_port(app: &Subject<'_>, sidecar: Running<'_>) -> Option<Cause> {
     let is_reported =
         sidecar.daprd.app_port().is_none() && app.findings().any(|found| found.rule == &rule::NO_APP_PORT);
@@ -75,7 +77,9 @@ fn no_port(app: &Subject<'_>, sidecar: Running<'_>) -> Option<Cause> {
     (!topics.is_empty()).then(|| Cause::fault("NoAppPort", message, fix))
 }
 
-/// An app without subscriptions may answer `/dapr/subscribe` as it likes, for example with a login page.
+/// The cause if the broker refuses a subscription, or if daprd cannot read the app's subscriptions from
+/// `/dapr/subscribe`. The latter is often only a note, because an app without subscriptions may answer that path with
+/// anything, such as a login page.
 fn not_subscribed(app: &Subject<'_>, sidecar: Running<'_>) -> Option<Cause> {
     const FAILED: [&str; 2] = ["failed to subscribe to topics", "error getting topic list from app"];
     if let Some(line) = sidecar.logged(&["Retry failed for subscription"]).filter(|line| app.is_recent(line)) {
@@ -108,7 +112,8 @@ fn not_subscribed(app: &Subject<'_>, sidecar: Running<'_>) -> Option<Cause> {
     Some(Cause::note("SubscriptionsUnreadable", message, fix).since(line.time))
 }
 
-/// daprd asks the app once whether it wants the events of a binding. Many bindings are meant only for output.
+/// A note if the app has declined the events of a binding that is scoped to it. daprd asks the app only once whether it
+/// wants them. It is no fault, because many bindings are meant only for output.
 fn unstarted_bindings(app: &Subject<'_>, sidecar: Running<'_>) -> Option<Cause> {
     let is_refused = |name: &String| sidecar.logged(&[&format!("app has not subscribed to binding {name}.")]).is_some();
     let named = app.components().filter(|one| one.has_type("bindings.") && !one.scopes.is_empty()).map(|one| &one.name);

@@ -1,8 +1,10 @@
-//! Whether each app works, and if not, why. `check`, `apps`, `describe app` and the pages all show this one verdict.
+//! Decides whether each app works, and if not, why. `check`, `apps`, `describe app` and the web pages all show this
+//! same result.
 //!
-//! `requests` asks whether its requests succeed now, and the other modules look for known causes. A cause is a *fault*
-//! only if the app certainly cannot start, be called, reach what it needs, or get its messages or jobs. What a working
-//! app may also show is a *note*, because a fault changes the exit code of `check --strict`.
+//! The submodule `requests` judges whether an app's requests succeed now, and the other submodules look for known
+//! causes of trouble. A cause is a *fault* only if the app certainly cannot start, be called, reach what it needs, or
+//! get its messages or jobs. Anything that can also occur in a working app is only a *note*, because a fault changes
+//! the exit code of `check --strict`.
 
 mod actors;
 mod calls;
@@ -38,20 +40,20 @@ pub use questions::Questions;
 use subject::{Running, Subject};
 pub use surroundings::Surroundings;
 
-/// Ordered from the worst to the best.
+/// The health of an app. The variants are ordered from the worst to the best.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Health {
-    /// It has a fault, and no ready pod.
+    /// The app has a fault, and no ready pod.
     Down,
-    /// It has a fault, although a pod is ready.
+    /// The app has a fault, although a pod is ready.
     Degraded,
     /// No pod is ready yet.
     Starting,
-    /// No fault was found, but not everything about its pods could be read.
+    /// No fault was found, but not everything about the app's pods could be read.
     Unknown,
     Healthy,
-    /// It is meant to have no pod now.
+    /// The app is meant to have no running pod now, for example because it is scaled to zero.
     Idle,
 }
 
@@ -61,20 +63,22 @@ pub struct AppHealth {
     pub namespace: String,
     pub app_id: String,
     pub health: Health,
-    /// The beginning of its oldest fault, if that is known.
+    /// When the app's oldest fault began, if that is known.
     pub since: Option<Timestamp>,
     pub ready_pods: usize,
-    /// Those that exist or are wanted.
+    /// The number of pods that exist or that the workloads ask for, whichever is larger.
     pub pods: usize,
     pub workloads: Vec<String>,
     pub sidecar_versions: Vec<String>,
-    /// The faults come first, and among them the one that may explain the others.
+    /// The app's faults, followed by its notes. A fault that may explain the others comes first.
     pub causes: Vec<Cause>,
-    /// What could not be read about its pods.
+    /// Sentences about what could not be read from the app's sidecars.
     pub not_known: Vec<String>,
-    /// Without any, its health says nothing about its requests.
+    /// Whether the sidecars have counted any request of a known kind. If not, `health` says nothing about whether
+    /// requests would succeed.
     pub has_counted_requests: bool,
-    /// What its sidecars have counted since they started; `None` if none has told.
+    /// The requests that the app's sidecars have counted since they started, by peer. `None` if no sidecar's metrics
+    /// were read.
     #[serde(skip)]
     pub flows: Option<Flows>,
 }
@@ -82,21 +86,22 @@ pub struct AppHealth {
 #[derive(Clone, Debug, Default, Serialize)]
 #[expect(clippy::struct_field_names, reason = "the name is that of a JSON field")]
 pub struct Apps {
-    /// The worst come first.
+    /// All apps, the least healthy first.
     pub apps: Vec<AppHealth>,
-    /// The faults come first.
+    /// The things that fail now, with faults before notes.
     pub failures: Vec<Failure>,
-    /// What could not be read about any of them.
+    /// The kinds of objects that could not be read, which may affect any app.
     pub gaps: Vec<Gap>,
 }
 
-/// One thing that fails now, for all apps of a namespace that it affects.
+/// One thing that fails now, such as a Component, with all the apps of a namespace that it affects.
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Failure {
     pub namespace: String,
     pub app_ids: Vec<String>,
-    /// That of the app which tells most.
+    /// The most informative of the affected apps' causes: a fault rather than a note, and then the one that began
+    /// first.
     #[serde(flatten)]
     pub cause: Cause,
 }
@@ -128,7 +133,7 @@ impl Health {
 }
 
 impl AppHealth {
-    /// For an ID that only a resource names.
+    /// The entry for an app ID that a resource mentions, but that no workload or pod has.
     pub fn absent(namespace: &str, app_id: &str) -> Self {
         let cause = Cause::note(
             "NoWorkload",
@@ -161,7 +166,7 @@ impl Apps {
         let hosts = actors::Hosts::of(&subjects);
         let mut apps: Vec<_> = subjects.iter().map(|app| judge(app, &subjects, &hosts)).collect();
         apps.sort_by_key(|app| (app.health, app.causes.is_empty()));
-        // The rules alone need the other kinds, and `analyze` tells of them.
+        // These kinds matter only to the rules of `analyze`, which itself reports when it cannot read them.
         let matters = |gap: &&Gap| !["secrets", "serviceaccounts", "horizontalpodautoscalers"].contains(&gap.plural);
         Self {
             failures: Failure::all(&apps),
@@ -174,7 +179,7 @@ impl Apps {
         self.apps.iter().find(|app| app.namespace == namespace && app.app_id == app_id)
     }
 
-    /// Why not even the pods are known.
+    /// Why the pods could not be listed, in which case nothing useful is known about the apps.
     pub fn read_error(&self) -> Option<&Unseen> {
         self.gaps.iter().find(|gap| gap.plural == "pods").map(|gap| &gap.reason)
     }
@@ -186,7 +191,7 @@ impl Apps {
 
 fn judge<'a>(app: &Subject<'a>, apps: &[Subject<'a>], hosts: &actors::Hosts<'_>) -> AppHealth {
     let (mut requests, jobs) = (requests::causes(app, apps), jobs::causes(app));
-    // The scheduler knows more of jobs than their counters do.
+    // If `jobs::causes` has found something, drop the causes derived from the sidecars' job counters, which say less.
     requests.retain(|cause| jobs.is_empty() || cause.peers.iter().all(|peer| peer.kind != Kind::Job));
     let found = [
         pods::causes(app),
@@ -240,7 +245,9 @@ fn judge<'a>(app: &Subject<'a>, apps: &[Subject<'a>], hosts: &actors::Hosts<'_>)
     }
 }
 
-/// The errors of `analyze`, of which `check` warns anyway. Two rules are left to the causes that know more.
+/// Turns the errors that `analyze` finds for the app into faults. `check` warns of those errors in any case. The rules
+/// about a missing sidecar and a missing actor state store are left out, because other causes report these in more
+/// detail.
 fn mistakes(app: &Subject<'_>) -> Vec<Cause> {
     let is_left = |rule| [&rule::NO_SIDECAR, &rule::NO_ACTOR_STORE].contains(&rule);
     let errors = app.findings().filter(|finding| finding.severity == Severity::Error && !is_left(finding.rule));

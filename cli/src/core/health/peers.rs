@@ -1,4 +1,5 @@
-//! What the cluster knows about the other end of failing requests.
+//! Explains failing requests by looking at their target: the Component, the called app or the actor type. For example,
+//! the called app may have no ready pod, or the Service behind a Component may have no endpoints.
 
 use rules::nearest;
 
@@ -10,10 +11,10 @@ use crate::core::traffic::Kind;
 
 pub const START_SERVER: &str = "start its server, or correct the address in the Component";
 
-/// Why no request can succeed, and what to do.
+/// A reason why no request to a target can succeed, and the fix for it.
 pub type Obstacle = (String, String);
 
-/// The other end of requests that fail in a sidecar.
+/// The target of requests that fail in one sidecar. `app` is the sidecar's own app, and `apps` are all known apps.
 pub struct Target<'s, 'a> {
     pub app: &'s Subject<'a>,
     pub apps: &'s [Subject<'a>],
@@ -22,7 +23,8 @@ pub struct Target<'s, 'a> {
 }
 
 impl<'s, 'a> Target<'s, 'a> {
-    /// The one that the requests name, or else the only one that they can mean.
+    /// The Component that the failing requests use: the one that they name, or else the only one that they can mean.
+    /// For actors and workflows that is the actor state store, but only if its backend is down.
     pub fn component(&self) -> Option<&'a Resource> {
         let (peer, mut all) = (self.symptom.peer, self.app.components());
         let is_dead = |one: &&Resource| self.app.evidence.surroundings.outage(one).is_some();
@@ -59,7 +61,8 @@ impl<'s, 'a> Target<'s, 'a> {
             _ if peer.name.is_empty() => outage(),
             Kind::Call => self.of_callee(),
             Kind::Actor => self.no_host().or_else(outage),
-            // daprd also counts the requests to a binding that it lacks.
+            // daprd's binding metrics also count requests to a binding that it has not loaded. For other Components,
+            // such requests appear only in the metrics of its API.
             kind if kind.has_component() && counts.is_of_api || kind == Kind::OutputBinding => {
                 self.not_loaded().or_else(outage)
             }
@@ -67,11 +70,12 @@ impl<'s, 'a> Target<'s, 'a> {
         }
     }
 
-    /// Another namespace that has what the requests name.
+    /// Another namespace that has an app or Component with the name that the requests use.
     fn home(&self) -> Option<&'a String> {
         self.app.evidence.surroundings.homes.get(&self.symptom.peer.name)?.iter().find(|it| *it != self.app.namespace)
     }
 
+    /// The obstacle for calls to another app: it has no ready pod or no app port, or does not exist in this namespace.
     fn of_callee(&self) -> Option<Obstacle> {
         let name = &self.symptom.peer.name;
         if let Some(callee) = self.callee() {
@@ -97,6 +101,7 @@ impl<'s, 'a> Target<'s, 'a> {
         self.apps.iter().filter(|other| other.namespace == self.app.namespace)
     }
 
+    /// Advice for a name that was not found. It suggests a similar name among `known`, or else the action `otherwise`.
     fn correct(&self, known: impl Iterator<Item = &'a str>, otherwise: &str) -> String {
         let near = nearest(&self.symptom.peer.name, known);
         near.map_or_else(
@@ -105,6 +110,7 @@ impl<'s, 'a> Target<'s, 'a> {
         )
     }
 
+    /// The obstacle if the sidecar has not loaded the Component that the requests name.
     fn not_loaded(&self) -> Option<Obstacle> {
         let name = &self.symptom.peer.name;
         if self.sidecar.reported()?.components.iter().any(|one| one.name == *name) {
@@ -123,6 +129,7 @@ impl<'s, 'a> Target<'s, 'a> {
         })
     }
 
+    /// The obstacle if it is certain that no app of the namespace hosts the called actor type.
     fn no_host(&self) -> Option<Obstacle> {
         let hosts = |sidecar: Running<'_>| sidecar.actor_types().any(|name| name == self.symptom.peer.name);
         if self.neighbours().flat_map(Subject::running).any(|one| one.reported().is_none() || hosts(one)) {
@@ -134,7 +141,8 @@ impl<'s, 'a> Target<'s, 'a> {
         Some((format!("no app of this namespace hosts it{other}"), fix.into()))
     }
 
-    /// A policy that selects a pod may well allow the requests.
+    /// Advice that names a NetworkPolicy which restricts the caller's egress or the callee's ingress. It is only a
+    /// hint, because the policy's rules are not evaluated, and may well allow the requests.
     pub fn hint(&self) -> Option<String> {
         let around = Some(&self.app.evidence.surroundings).filter(|_| !self.symptom.peer.kind.is_inbound())?;
         let of_callee = || around.policy(self.callee()?.pods.first()?, "Ingress");

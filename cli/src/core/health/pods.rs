@@ -1,4 +1,5 @@
-//! Why pods are not created, or not ready.
+//! Finds out why an app's pods are not created, are not ready, or keep restarting. A cause is a fault if it certainly
+//! breaks the app, and otherwise a note.
 
 use jiff::{SignedDuration, Timestamp};
 use rules::Kind;
@@ -11,12 +12,13 @@ use crate::core::facts::workload::Workload;
 use crate::core::output::mask::quote;
 use crate::core::output::words::{count, span};
 
-/// The time that a sidecar gets for its start while other pods serve. It is the default deadline of a rollout.
+/// The longer startup allowance, which equals the default progress deadline of a Deployment. It applies to a sidecar
+/// while other pods of the app are ready, and to a pod that pulls images or runs init containers.
 const ROLLOUT: SignedDuration = SignedDuration::from_mins(10);
 
 pub fn causes(app: &Subject<'_>) -> Vec<Cause> {
     let of_pods = app.pods.iter().filter_map(|pod| {
-        // The port of an app that keeps exiting is closed too.
+        // Prefer a crash loop to a closed app port, because the port of an app that keeps exiting is closed too.
         let cause = match (restarts(app, pod), of_pod(app, pod)) {
             (Some(restarts), Some(other))
                 if restarts.is_fault && (!other.is_fault || other.reason == "AppPortClosed") =>
@@ -34,7 +36,8 @@ fn of_workload(app: &Subject<'_>, workload: &Workload) -> Option<Cause> {
     let event = app.event(&workload.name, |event| event.reason == "FailedCreate" && workload.lacks_pods);
     let told = workload.refusal.as_ref().map(|(message, since)| (message, *since));
     if let Some((message, since)) = told.or(event.map(|event| (&event.message, event.first))) {
-        // An autoscaler or a queue of Jobs may use a quota up on purpose.
+        // An exhausted quota may be intended, as the cap for an autoscaler or for a queue of Jobs. It is then only a
+        // note.
         let is_meant = message.contains("exceeded quota") && (app.ready() > 0 || workload.kind == Kind::Job);
         return Some(refusal(workload, message, since).only_if(!is_meant));
     }
@@ -45,6 +48,7 @@ fn of_workload(app: &Subject<'_>, workload: &Workload) -> Option<Cause> {
     })
 }
 
+/// The fault for a workload whose pods the API server rejects with `message`, with a fix that fits that message.
 fn refusal(workload: &Workload, message: &str, since: Option<Timestamp>) -> Cause {
     let has = |part| message.contains(part);
     let fix = if has("PodSecurity") && has("\"daprd\"") && has("capabilities") {
@@ -78,13 +82,13 @@ fn of_pod<'a>(app: &Subject<'a>, pod: &'a Pod) -> Option<Cause> {
         let cause = sidecar::exit(app, pod, exit);
         return Some(Cause { message: format!("it is ready again, but {}", cause.message), ..cause.only_if(false) });
     };
-    // Without a warning, the pod only pulls its images or runs its init containers.
+    // A waiting pod without a warning Event is just pulling images or running init containers, and gets more time.
     let prepares = matches!(obstacle, Obstacle::Waits { .. })
         && app.sidecar(pod).is_none_or(|sidecar| sidecar.daprd.is_ready)
         && app.event(&pod.name, |event| event.reason != "FailedScheduling").is_none();
     let time = if prepares { ROLLOUT } else { GRACE }.saturating_add(pod.start_time);
     let is_stuck = app.ready() == 0 && app.has_lasted(pod.since, time);
-    // The pods of a Job may queue for a node.
+    // The pods of a Job may legitimately queue for a node, so a Job's unscheduled or unready pod is no fault.
     let is_missed = is_stuck && pod.job.is_none();
     let waiting_sidecar = || {
         let running = app.sidecar(pod).filter(|sidecar| !sidecar.daprd.is_ready)?;
@@ -97,7 +101,7 @@ fn of_pod<'a>(app: &Subject<'a>, pod: &'a Pod) -> Option<Cause> {
             let fix = "add a node that fits, or lower the requests of the app and its sidecar";
             Some(Cause::fault("NoNode", format!("the pod {obstacle}"), fix).only_if(is_missed))
         }
-        // Another container is still at work.
+        // One container of a Job's pod has succeeded while another is still working, which is normal.
         Obstacle::Exited { exit, .. } if exit.code == 0 && pod.job.is_some() => None,
         Obstacle::Exited { container, exit, .. } if container == SIDECAR => {
             let has_run_on = daprd.is_running && app.has_lasted(daprd.started, GRACE);
@@ -111,7 +115,7 @@ fn of_pod<'a>(app: &Subject<'a>, pod: &'a Pod) -> Option<Cause> {
                 (_, 0) => format!("its log tells why: {}", app.logs(pod, container)),
                 _ => format!("its log tells why: {} --previous", app.logs(pod, container)),
             };
-            // Many apps exit once or twice because their sidecar is not up yet.
+            // Many apps exit once or twice because their sidecar is not up yet, so early exits are only a note.
             let is_down = !is_running && (*restarts > 2 || app.has_lasted(pod.since, GRACE));
             Some(Cause::fault("AppExited", message, fix).only_if(is_stuck || is_down))
         }
@@ -126,7 +130,9 @@ fn of_pod<'a>(app: &Subject<'a>, pod: &'a Pod) -> Option<Cause> {
     }
 }
 
-/// Between its exits a container may be ready. It has recovered once it runs clearly longer than the last time.
+/// The cause if a container of the app has restarted within the last five minutes. This catches a crash loop even while
+/// the container is ready between its exits. It is only a note once the current run has lasted 30 s longer than the
+/// previous one.
 fn restarts(app: &Subject<'_>, pod: &Pod) -> Option<Cause> {
     let Restarted { container, restarts, exit, started } =
         pod.restarted.as_ref().filter(|it| !app.has_lasted(Some(it.started), RECENT))?;
@@ -148,6 +154,8 @@ fn restarts(app: &Subject<'_>, pod: &Pod) -> Option<Cause> {
     Some(Cause::fault("AppExited", message, fix).only_if(goes_on && (exit.code != 0 || probe.is_some())))
 }
 
+/// The fault for a container that cannot be created, because its image, a Secret or a ConfigMap is missing. `describe`
+/// is the `kubectl describe` command that serves as the default fix.
 fn cannot_run(obstacle: &Obstacle, is_sidecar: bool, describe: &str) -> Cause {
     let message = obstacle.to_string();
     let (reason, fix) = match (message.contains("Image"), is_sidecar) {
@@ -165,7 +173,8 @@ fn cannot_run(obstacle: &Obstacle, is_sidecar: bool, describe: &str) -> Cause {
     Cause::fault(reason, message, fix)
 }
 
-/// The work is done, so it is a fault only if it keeps a CronJob from starting again.
+/// The cause if a Job's app has finished, but its sidecar keeps the pod running. The work is done, so it is a fault
+/// only if it keeps a CronJob from starting its next Job.
 fn endless_job(app: &Subject<'_>, pod: &Pod) -> Option<Cause> {
     let named =
         |name: Option<&String>, kind| app.workloads.iter().find(|one| one.kind == kind && Some(&one.name) == name);

@@ -1,4 +1,5 @@
-//! What is worth asking after the first answers of the sidecars.
+//! Plans the second round of requests for the health of apps. From the sidecars' first answers, it chooses which
+//! sidecars to scrape again, and which Services and names to look up in the cluster.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -10,15 +11,18 @@ use crate::core::facts::pod::Pod;
 use crate::core::facts::resource::Survey;
 use crate::core::traffic::{Kind, Peer};
 
-/// Backends that are looked up, and as many peers.
+/// Max number of `backends` to look up, and separately of `unreached` names.
 const MOST: usize = 50;
 
 pub struct Questions<'a> {
-    /// The sidecars that have had failures, and those that publish to a topic on which a subscriber has failed.
+    /// The pods to scrape again: those whose sidecar has had failures, and those that publish to a topic on which a
+    /// subscriber has failed.
     pub suspects: Vec<&'a Pod>,
-    /// Those of Components that have failed come first.
+    /// The Services behind the apps' Components, to be checked for ready endpoints. Those of Components that have
+    /// failed come first.
     pub backends: Vec<Backend>,
-    /// Peers that requests have not reached, and whether each is a Component.
+    /// The names of apps and Components that failed requests may never have reached, to be searched for in other
+    /// namespaces. The flag is true for a Component.
     pub unreached: Vec<(String, bool)>,
 }
 

@@ -1,7 +1,8 @@
-//! Whether the requests of an app succeed now, whatever the cause.
+//! Judges whether an app's requests succeed now, from its sidecars' counters and logs, whatever the cause of a failure.
 //!
-//! A fault needs errors without a success, and a second witness: a minute of log or of readings, or a peer that cannot
-//! answer. Without one it is a note.
+//! Failures are a fault only if no such request succeeds, and independent evidence confirms them: the log has shown
+//! them for a minute, the counters were watched for a minute, or the target is known to be unable to answer. Otherwise
+//! they are a note.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +20,8 @@ use crate::core::facts::resource::Resource;
 use crate::core::output::words::span;
 use crate::core::traffic::Kind;
 
-/// Lines that a working sidecar repeats under load, and those of which other causes tell.
+/// Substrings of log lines that are not reported as repeated errors. A working sidecar repeats some of them under load,
+/// and the others are covered by more specific causes.
 const TOLD_ELSEWHERE: [&str; 7] = [
     "DaprBuiltIn",
     "lost leadership",
@@ -29,7 +31,7 @@ const TOLD_ELSEWHERE: [&str; 7] = [
     "triggered job",
     "App entered un-healthy",
 ];
-/// A line that has repeated for so long is noted.
+/// How long a log line must have kept repeating before it is reported.
 const REPEATS: SignedDuration = SignedDuration::from_secs(20);
 
 pub fn causes<'a>(app: &Subject<'a>, apps: &[Subject<'a>]) -> Vec<Cause> {
@@ -49,19 +51,21 @@ pub fn causes<'a>(app: &Subject<'a>, apps: &[Subject<'a>]) -> Vec<Cause> {
     of_pods.collect()
 }
 
-/// The lines about messages have the app's answers.
+/// The sidecar's log lines that report failures, newest first. Lines about pub/sub deliveries are left out, because
+/// they contain the app's responses, which may be private.
 fn failures(sidecar: Running<'_>) -> impl Iterator<Item = &Line> {
     sidecar.log().into_iter().flat_map(Log::failures).filter(|line| !line.has_any(&deliveries::LINES))
 }
 
-/// Its client library may log by itself, and then begins with its own name.
+/// Whether a log line comes from this Component. Its client library may also log directly, with its own name as a
+/// prefix, such as `redis: ` for the type `state.redis`.
 fn is_from(line: &Line, component: &Resource) -> bool {
     let library = line.message.split_once(": ").map(|(library, _)| library);
     line.component.as_ref() == Some(&component.name)
         || library.is_some() && library == component.component_type.as_ref().and_then(|it| it.rsplit('.').next())
 }
 
-/// The reason, and what fails.
+/// Returns the reason code for the failing requests, and a phrase for what fails, such as "the Component store".
 fn title(
     target @ Target { app, symptom, .. }: &Target<'_, '_>,
     component: Option<&Resource>,
@@ -81,13 +85,13 @@ fn title(
     }
 }
 
-/// "X has failed for at least 2m".
+/// The phrase "X has failed for at least 2m", or just "X fails" if the log shows less than `REPEATS` of it.
 fn fails(app: &Subject<'_>, what: &str, streak: &Streak<'_>) -> String {
     let lasted = streak.since().map(|since| app.evidence.now.duration_since(since)).filter(|time| *time >= REPEATS);
     lasted.map_or_else(|| format!("{what} fails"), |time| format!("{what} has failed for at least {}", span(time)))
 }
 
-/// For a failure of which nothing but counts and words are known.
+/// The fix to suggest when no definite cause was found, so that only the counters and the log lines are known.
 fn advice(target: &Target<'_, '_>, streak: &Streak<'_>) -> String {
     let (peer, counts) = (target.symptom.peer, target.symptom.counts);
     let is_denied = matches!(counts.status(), Some("403" | "PermissionDenied")) && counts.errors > 0.0;
@@ -111,6 +115,7 @@ fn advice(target: &Target<'_, '_>, streak: &Streak<'_>) -> String {
     }
 }
 
+/// The cause for requests to one target that the sidecar's counters show as failing.
 fn counted(target: &Target<'_, '_>) -> Option<Cause> {
     let (&Target { app, sidecar, symptom, .. }, component) = (target, target.component());
     let is_its = |line: &&Line| component.is_some_and(|one| is_from(line, one)) || line.names(&symptom.peer.name);
@@ -121,7 +126,8 @@ fn counted(target: &Target<'_, '_>) -> Option<Cause> {
         Extent::All => obstacle.is_some() || is_logged || symptom.is_watched(),
         Extent::Some => false,
         Extent::Past if obstacle.is_none() && !streak.repeats_for(REPEATS) => return None,
-        // A request that fails may take longer than the reading.
+        // No request ended between the scrapes, but a failing one may take longer than that. So it is still a fault if
+        // the target cannot answer and the log shows connection or authentication errors.
         Extent::Ever | Extent::Past => obstacle.is_some() && is_known,
     };
     let (reason, what) = title(target, component);
@@ -144,12 +150,14 @@ fn counted(target: &Target<'_, '_>) -> Option<Cause> {
     Some(Cause { component, failing: Some(what), peers: vec![symptom.peer.clone()], ..cause })
 }
 
-/// Nothing is counted if a subscriber loses its broker, if requests hang, or if a sidecar has no metrics.
+/// The cause for a failing Component that shows only in the log, or in a backend that is down. The counters miss it if
+/// a subscriber loses its broker, if requests hang, or if the sidecar has no metrics.
 fn logged(app: &Subject<'_>, sidecar: Running<'_>, component: &Resource) -> Option<Cause> {
     let name = &component.name;
     let lines = failures(sidecar).filter(|line| line.component.as_ref() == Some(name) && !line.is_debug());
     let outage = app.evidence.surroundings.outage(component);
-    // Its warnings may be from before the outage.
+    // If the backend is down, use only lines that mention an error or failure. Other warnings of the Component may be
+    // from before the outage.
     let streak =
         Streak::of(lines.filter(|it| outage.is_none() || it.has_any(&["rror", "ail"])), app.evidence.now, PAUSE);
     let mut recent = sidecar.reading().into_iter().flat_map(|reading| &reading.recent);
@@ -171,7 +179,8 @@ fn logged(app: &Subject<'_>, sidecar: Running<'_>, component: &Resource) -> Opti
     })
 }
 
-/// The most frequent of the other lines that keep coming.
+/// A note about the most frequent error that keeps repeating in the sidecar's log, unless it comes from a Component or
+/// a cause in `told` already quotes it.
 fn repeated(app: &Subject<'_>, sidecar: Running<'_>, told: &[Cause]) -> Option<Cause> {
     let mut kinds = BTreeMap::<Vec<_>, Vec<_>>::new();
     for line in failures(sidecar).filter(|it| it.component.is_none() && !it.is_debug() && !it.has_any(&TOLD_ELSEWHERE))

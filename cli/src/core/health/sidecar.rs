@@ -1,4 +1,5 @@
-//! Why a sidecar has exited, or is not ready. The texts that are sought are in the logs of daprd 1.16 to 1.19.
+//! Finds out why a sidecar has exited or is not ready, mostly by searching its log for known messages. Those messages
+//! are the ones of daprd 1.16 to 1.19.
 
 use rules::{Severity, rule};
 
@@ -13,16 +14,17 @@ use crate::core::facts::sidecar::Metadata;
 use crate::core::output::words::some;
 
 pub const COMPONENT_FAILED: &str = "Failed to init component ";
-/// Parts of errors that name a service of the control plane.
+/// Substrings that show which control plane service an error message is about.
 const SERVICES: [(Role, &[&str]); 4] = [
     (Role::Sentry, &["sentry", "identity certificate"]),
     (Role::Operator, &["operator", "dapr-api"]),
     (Role::Scheduler, &["scheduler", "Scheduler"]),
     (Role::Placement, &["placement"]),
 ];
+/// Substrings of errors which mean that a server cannot be reached.
 pub const UNREACHABLE: [&str; 9] = [
     "connection refused",
-    // Cilium's answers for a Service without endpoints.
+    // With Cilium, a connection to a Service without endpoints fails with one of the next two errors.
     "connect: operation not permitted",
     "no route to host",
     "no such host",
@@ -32,9 +34,11 @@ pub const UNREACHABLE: [&str; 9] = [
     "available brokers",
     "produced zero addresses",
 ];
+/// Substrings of authentication and authorization errors. Some lack their first letter, to match in either case.
 pub const UNAUTHORIZED: [&str; 7] =
     ["WRONGPASS", "NOAUTH", "uthenticat", "nauthorized", "denied", "orbidden", "credential"];
 
+/// Explains why a sidecar has exited.
 pub fn exit(app: &Subject<'_>, pod: &Pod, exit: &Exit) -> Cause {
     let daprd = pod.container.as_ref();
     if exit.is_out_of_memory {
@@ -79,7 +83,7 @@ pub fn exit(app: &Subject<'_>, pod: &Pod, exit: &Exit) -> Cause {
     Cause::fault(reason, format!("{exited}: {}", line.quote_after("Fatal error from runtime: ")), fix)
 }
 
-/// The reason and the fix for an error at the start.
+/// Recognizes a known startup error in a log line, and returns its reason code and its fix.
 fn known(app: &Subject<'_>, line: &Line) -> Option<(&'static str, String)> {
     let (reason, fix) = if line.has("address already in use") {
         let fix = "move the app off this port, or the sidecar with dapr.io/metrics-port, dapr.io/grpc-port or \
@@ -104,12 +108,12 @@ fn known(app: &Subject<'_>, line: &Line) -> Option<(&'static str, String)> {
     Some((reason, fix.into()))
 }
 
-/// The name in `Failed to init component NAME (TYPE/VERSION): …`.
+/// Extracts the Component's name from a line `Failed to init component NAME (TYPE/VERSION): …`.
 pub fn failed_component(line: &Line) -> &str {
     line.message.trim_start_matches(COMPONENT_FAILED).split(' ').next().unwrap_or_default()
 }
 
-/// `line` has [`COMPONENT_FAILED`].
+/// The cause for a Component that failed to initialize. `line` must be a log line with [`COMPONENT_FAILED`].
 pub fn component(app: &Subject<'_>, line: &Line) -> Cause {
     let name = failed_component(line);
     let error = line.quote_after(&format!("initialization error occurred for {name} ("));
@@ -136,7 +140,8 @@ pub fn component(app: &Subject<'_>, line: &Line) -> Cause {
     Cause { component: Some(name.into()), ..Cause::fault("ComponentFailed", message, format!("{fix}{scopes}")) }
 }
 
-/// daprd loads one Component after the other, and names each only afterwards.
+/// The cause if daprd hangs while it loads Components. It loads them one by one, and logs each name only afterwards, so
+/// the message lists all Components that are not logged yet.
 fn loading(app: &Subject<'_>, log: &Log) -> Option<Cause> {
     log.standing(&["Loading components"], &["All outstanding components processed"])?;
     let is_loaded = |name: &&String| log.last(&[&format!("Component loaded: {name} (")]).is_some();
@@ -147,7 +152,7 @@ fn loading(app: &Subject<'_>, log: &Log) -> Option<Cause> {
     (!missing.is_empty()).then(|| Cause::fault("ComponentHangs", message, fix))
 }
 
-/// For a sidecar that runs, but is not ready.
+/// Explains what a sidecar that runs but is not ready is waiting for.
 pub fn wait(app: &Subject<'_>, sidecar: Running<'_>) -> Cause {
     let failure = sidecar.log().and_then(Log::failure).filter(|line| app.is_recent(line));
     let failing = || {
@@ -176,7 +181,8 @@ pub fn wait(app: &Subject<'_>, sidecar: Running<'_>) -> Cause {
     })
 }
 
-/// The actor runtime is initializing until the app answers, which also shows without the log.
+/// The cause if daprd waits for the app to listen on `dapr.io/app-port`. That shows in the log, and also in the
+/// metadata, where the actor runtime stays `INITIALIZING` until the app answers.
 fn closed_port(sidecar: Running<'_>) -> Option<Cause> {
     let port = sidecar.daprd.app_port()?;
     let logged =

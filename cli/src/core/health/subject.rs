@@ -1,4 +1,5 @@
-//! The evidence about one app. An app exists if a workload, a pod, a job or the actor type of a workflow names it.
+//! Groups the evidence about the cluster by app, as the input for the modules that look for problems. An app exists if
+//! a workload, a pod, a job or the actor type of a workflow names its ID.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -20,28 +21,30 @@ use crate::core::jobs::Job;
 use crate::core::output::words::some;
 use crate::core::traffic::Reading;
 
-/// The time that a pod gets for its start.
+/// The grace period for a pod's start, and for other conditions that may be transient, before they count as a fault.
 pub const GRACE: SignedDuration = SignedDuration::from_mins(1);
-/// A failure in a log counts for this long.
+/// For how long a failure in a log, or an exit of a container, counts as recent.
 pub const RECENT: SignedDuration = SignedDuration::from_mins(5);
+/// Advice for failures that are only a note, because they were not observed for long enough.
 pub const WATCH: &str = "`--interval 1m` watches for a minute";
 
+/// One app whose health is judged, with the evidence that belongs to it.
 pub struct Subject<'a> {
     pub namespace: &'a str,
     pub id: &'a str,
     pub pods: Vec<&'a Pod>,
     pub workloads: Vec<&'a Workload>,
-    /// Its jobs, and the reminders of its actor types.
+    /// The app's jobs, and the reminders of its actor types and workflows.
     pub jobs: Vec<&'a Job>,
-    /// The latest first.
+    /// The app's jobs and reminders that the scheduler has given up, latest failure first.
     pub given_up: Vec<&'a GivenUp>,
-    /// The warnings about its pods and workloads.
+    /// The warning Events about the app's pods and workloads.
     events: Vec<&'a Event>,
     pub survey: &'a Survey,
     pub evidence: &'a Evidence,
 }
 
-/// A pod whose sidecar runs.
+/// A pod whose sidecar is running, with what was read from that sidecar.
 #[derive(Clone, Copy)]
 pub struct Running<'a> {
     pub pod: &'a Pod,
@@ -70,12 +73,13 @@ impl<'a> Running<'a> {
         self.reading().into_iter().flat_map(Symptom::all)
     }
 
-    /// The last line with one of the parts.
+    /// The sidecar's last log line that contains any of the substrings `parts`.
     pub fn logged(self, parts: &[&str]) -> Option<&'a Line> {
         self.log()?.last(parts)
     }
 
-    /// Like [`Log::standing`], for cures that are logged at the level `info`.
+    /// The last log line with one of `faults` that no line with one of `cures` follows, as in [`Log::standing`]. The
+    /// cures are logged at the level `info`, so this returns `None` if the sidecar's log level hides them.
     pub fn standing(self, faults: &[&str], cures: &[&str]) -> Option<&'a Line> {
         let tells_cures = matches!(self.daprd.flag("--log-level"), None | Some("info" | "debug"));
         self.log().filter(|_| tells_cures)?.standing(faults, cures)
@@ -88,7 +92,7 @@ impl<'a> Running<'a> {
 }
 
 impl<'a> Subject<'a> {
-    /// By namespace and ID.
+    /// Builds all apps from the evidence, sorted by namespace and app ID.
     pub fn all(survey: &'a Survey, evidence: &'a Evidence) -> Vec<Self> {
         let new = |(namespace, id): (&'a str, &'a str)| {
             let (pods, workloads, jobs, given_up, events) = Default::default();
@@ -131,10 +135,12 @@ impl<'a> Subject<'a> {
         apps.into_values().collect()
     }
 
+    /// The number of pods that the app's workloads ask for.
     pub fn wanted(&self) -> usize {
         self.workloads.iter().map(|workload| workload.wanted).sum()
     }
 
+    /// The number of ready pods that have a sidecar.
     pub fn ready(&self) -> usize {
         self.pods.iter().filter(|pod| pod.is_ready && pod.container.is_some()).count()
     }
@@ -151,12 +157,12 @@ impl<'a> Subject<'a> {
         self.pods.iter().filter_map(|pod| self.sidecar(pod))
     }
 
-    /// Those of ready pods.
+    /// The running sidecars of the app's ready pods.
     pub fn serving(&self) -> impl Iterator<Item = Running<'a>> {
         self.running().filter(|sidecar| sidecar.pod.is_ready)
     }
 
-    /// The last warning about a pod or workload that is wanted.
+    /// The latest warning Event that is about the pod or workload `name` and passes `is_wanted`.
     pub fn event(&self, name: &str, is_wanted: impl Fn(&Event) -> bool) -> Option<&'a Event> {
         self.events
             .iter()
@@ -165,7 +171,7 @@ impl<'a> Subject<'a> {
             .max_by_key(|event| event.last)
     }
 
-    /// The resources that are meant for it.
+    /// The Dapr resources in the app's namespace whose scopes allow the app.
     pub fn resources(&self) -> impl Iterator<Item = &'a Resource> {
         self.survey.resources.iter().filter(|resource| resource.namespace == self.namespace && resource.allows(self.id))
     }
@@ -174,11 +180,12 @@ impl<'a> Subject<'a> {
         self.resources().filter(|resource| resource.kind == "Component")
     }
 
-    /// Whether it has ready pods, and none of them can be called.
+    /// Whether the app has ready pods, but none of them has an app port, so that it cannot be called.
     pub fn lacks_port(&self) -> bool {
         self.ready() > 0 && self.serving().all(|sidecar| sidecar.daprd.app_port().is_none())
     }
 
+    /// Advice that points to `kubectl dapr describe app` for this app.
     pub fn describe(&self) -> String {
         format!("`kubectl dapr describe app {} --namespace {}` tells more", self.id, self.namespace)
     }
@@ -189,7 +196,7 @@ impl<'a> Subject<'a> {
         })
     }
 
-    /// Whether this much time has passed. It has not if the beginning is not known.
+    /// Whether at least `time` has passed since `since`. False if `since` is not known.
     pub fn has_lasted(&self, since: Option<Timestamp>, time: SignedDuration) -> bool {
         since.is_some_and(|since| self.evidence.now.duration_since(since) >= time)
     }
@@ -198,7 +205,7 @@ impl<'a> Subject<'a> {
         !self.has_lasted(line.time, RECENT)
     }
 
-    /// What to do for a sidecar that does not reach a service of the control plane.
+    /// The fix to suggest for a sidecar that cannot reach this control plane service.
     pub fn way_to(&self, role: Role) -> String {
         let name = role.name();
         if self.evidence.stopped.contains(&role) {
@@ -214,7 +221,8 @@ impl<'a> Subject<'a> {
         format!("kubectl logs --namespace {} {} --container {container}", self.namespace, pod.name)
     }
 
-    /// One sentence for what the sidecars did not report, one for their logs, and one for their metrics.
+    /// Describes what could not be read about the app, in at most one sentence each for the sidecars' metadata, their
+    /// logs, their metrics, and the outcome of failed jobs.
     pub fn not_known(&self) -> Vec<String> {
         let sentence = |what: &str, reason: fn(&Answers) -> Option<&Unseen>| {
             let silent = self.running().filter(|sidecar| sidecar.daprd.is_ready);
@@ -233,7 +241,8 @@ impl<'a> Subject<'a> {
         [report, log, metrics, self.fate_of_jobs()].into_iter().flatten().collect()
     }
 
-    /// Whether jobs that fail are a fault is known only to the scheduler.
+    /// A sentence if a sidecar has recently logged a failed job, but the scheduler could not be asked whether it gave
+    /// the job up. Only the scheduler's answer shows whether such a failure is a fault.
     fn fate_of_jobs(&self) -> Option<String> {
         let failure = |sidecar: Running<'a>| sidecar.logged(&["failed to invoke schedule app job"]);
         self.serving().filter_map(failure).find(|line| self.is_recent(line))?;

@@ -1,4 +1,6 @@
-//! What the cluster knows around the apps. It only adds to the verdict, so what cannot be read is left out.
+//! Cluster objects that may explain an app's failing requests: the Services behind Components, apps and Components in
+//! other namespaces, NetworkPolicies and Ingresses. They are optional evidence, so whatever cannot be read is silently
+//! left out.
 
 use std::collections::BTreeMap;
 
@@ -12,23 +14,25 @@ use crate::core::facts::resource::Resource;
 
 #[derive(Debug, Default)]
 pub struct Surroundings {
-    /// The backends that cannot answer, with the reason.
+    /// The Services behind Components that cannot answer, each with the reason, such as "has no ready endpoint".
     pub dead: BTreeMap<Backend, &'static str>,
-    /// The namespaces that have an app or a Component which requests have not reached, by its name.
+    /// For each name of an app or Component that requests failed to reach, the namespaces in which one of that name
+    /// exists.
     pub homes: BTreeMap<String, Vec<String>>,
     pub policies: Vec<NetworkPolicy>,
     pub ingresses: Vec<Ingress>,
 }
 
 impl Surroundings {
-    /// Says why, if none of the Component's backends can answer.
+    /// If all the Services behind a Component are down, returns a sentence that says why for the first one.
     pub(super) fn outage(&self, component: &Resource) -> Option<String> {
         let reasons: Vec<_> = component.backends.iter().map(|one| self.dead.get(one)).collect::<Option<_>>()?;
         let Backend { namespace, name, .. } = component.backends.first()?;
         Some(format!("the Service {namespace}/{name} {}", reasons[0]))
     }
 
-    /// A NetworkPolicy that limits the pod's `Ingress` or `Egress`.
+    /// The name of a NetworkPolicy that selects the pod and restricts its traffic in `direction`, which is `Ingress` or
+    /// `Egress`.
     pub(super) fn policy(&self, pod: &Pod, direction: &str) -> Option<&str> {
         self.policies.iter().filter(|policy| namespace(&policy.metadata) == pod.namespace).find_map(|policy| {
             let spec =
@@ -38,7 +42,7 @@ impl Surroundings {
         })
     }
 
-    /// An Ingress that leads to one of the sidecar's APIs through this Service.
+    /// The name of an Ingress in the namespace `of` that routes to the sidecar's HTTP or gRPC API through this Service.
     pub(super) fn ingress(&self, of: &str, service: &str) -> Option<&str> {
         self.ingresses.iter().filter(|ingress| namespace(&ingress.metadata) == of).find_map(|ingress| {
             let spec = ingress.spec.as_ref()?;

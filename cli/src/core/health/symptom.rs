@@ -1,4 +1,5 @@
-//! Which requests of a sidecar fail, by its counters, and which lines of its log keep coming.
+//! Two kinds of evidence for failing requests. A `Symptom` comes from a sidecar's counters, which are scraped at least
+//! twice to see what fails now. A `Streak` is a run of log lines about one ongoing failure.
 
 use jiff::{SignedDuration, Timestamp};
 
@@ -6,30 +7,35 @@ use crate::core::facts::log::Line;
 use crate::core::output::mask::quote;
 use crate::core::traffic::{Counts, Kind, Peer, Reading};
 
-/// So many failures are no accident.
+/// The min number of failures that is not dismissed as chance.
 pub const FAILURES: u8 = 3;
-/// Lines that are further apart belong to different failures, and one that is older to a past one.
+/// The max gap between two log lines of the same failure. If the last line is older than this, the failure counts as
+/// over.
 pub const PAUSE: SignedDuration = SignedDuration::from_secs(75);
 
+/// How many of the requests to a peer fail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Extent {
-    /// All between the two scrapes, or all but the reads.
+    /// All requests between the scrapes failed, or all except the reads of state.
     All,
-    /// Others have succeeded, or all were refused as in normal work.
+    /// Between the scrapes, only some requests failed, or all got a refusal that can be normal, such as a 404.
     Some,
-    /// None has ended between the scrapes, and none has ever succeeded.
+    /// No request ended between the scrapes. Before that, at least `FAILURES` failed, and none ever succeeded.
     Ever,
-    /// None has ended between the scrapes, and some have failed before. Only other evidence makes that worth telling.
+    /// No request ended between the scrapes, but some failed earlier. This is reported only if other evidence supports
+    /// it.
     Past,
 }
 
+/// The failing requests of one sidecar to one peer, such as a Component or another app.
 #[derive(Clone, Copy)]
 pub struct Symptom<'a> {
     pub peer: &'a Peer,
     pub extent: Extent,
-    /// Between the scrapes, or else since the start.
+    /// The counts between the scrapes, or since the sidecar's start if no request ended between them.
     pub counts: &'a Counts,
     pub has_ever_worked: bool,
+    /// The time between the first and the last scrape.
     pub seconds: f64,
 }
 
@@ -43,7 +49,9 @@ impl<'a> Symptom<'a> {
             let extent = match recent {
                 Some(it) if it.only_fails() => Extent::All,
                 Some(it) if it.errors > 0.0 || it.successes == 0.0 && peer.kind != Kind::Serve => Extent::Some,
-                // Probes fail while a sidecar starts, and the successes of a pub/sub are counted by topic.
+                // Ignore old failures that prove nothing. Requests without a recorded path include probes, which fail
+                // while a sidecar starts. Ambiguous failures of publishing have no topic, while the successes are
+                // counted by topic.
                 None if peer.kind == Kind::Api || peer.kind == Kind::Publish && total.ambiguous > 0.0 => return None,
                 None if !has_ever_worked && total.errors >= FAILURES.into() => Extent::Ever,
                 None if total.errors > 0.0 => Extent::Past,
@@ -53,19 +61,22 @@ impl<'a> Symptom<'a> {
         })
     }
 
-    /// Whether the errors cannot belong to normal work.
+    /// Whether at least one error is certainly a real one, rather than a possibly normal answer such as a missing
+    /// optional secret.
     pub fn is_unambiguous(&self) -> bool {
         self.counts.errors > self.counts.ambiguous
     }
 
-    /// Whether a minute of readings is a witness.
+    /// Whether the counters alone confirm a fault: the scrapes span at least a minute, in which requests only failed,
+    /// with at least `FAILURES` unambiguous errors.
     pub fn is_watched(&self) -> bool {
         self.extent == Extent::All
             && self.seconds >= 60.0
             && self.counts.errors - self.counts.ambiguous >= FAILURES.into()
     }
 
-    /// "3 of 4 in 2s, with 500".
+    /// The counts for a message. "3 of 4 in 2s, with 500" means that 3 of 4 requests failed within 2 s, mostly with the
+    /// status 500.
     pub fn figures(&self) -> String {
         let Counts { successes, errors, refusals, .. } = self.counts;
         let time = match self.extent {
@@ -78,11 +89,12 @@ impl<'a> Symptom<'a> {
     }
 }
 
-/// Lines of one failure that lasts until now, the last one first.
+/// The log lines of one failure that is still going on, newest first.
 pub struct Streak<'a>(pub Vec<&'a Line>);
 
 impl<'a> Streak<'a> {
-    /// `lines`: the last one first.
+    /// Takes `lines`, which must be ordered newest first, until there is a gap of `pause` or more. The gap between
+    /// `now` and the newest line counts too.
     pub fn of(lines: impl IntoIterator<Item = &'a Line>, now: Timestamp, pause: SignedDuration) -> Self {
         let mut later = now;
         let follows = |line: &&Line| {
@@ -91,7 +103,8 @@ impl<'a> Streak<'a> {
         Self(lines.into_iter().take_while(follows).collect())
     }
 
-    /// The same for those lines that are like the last one. A failure that goes on has logged that one lately.
+    /// Like `of`, but only for the lines that have the same wording as the newest one. The streak is empty if that line
+    /// is older than half of `PAUSE`, because an ongoing failure would have been logged since.
     pub fn of_last(lines: impl Iterator<Item = &'a Line>, now: Timestamp) -> Self {
         let mut lines = lines.peekable();
         let last = lines.peek().filter(|it| it.time > now.checked_sub(PAUSE / 2).ok()).map(|line| line.wording());
@@ -102,6 +115,7 @@ impl<'a> Streak<'a> {
         self.0.last()?.time
     }
 
+    /// Whether the streak has at least `FAILURES` lines, and spans at least `time`.
     pub fn repeats_for(&self, time: SignedDuration) -> bool {
         let length = || Some(self.0.first()?.time?.duration_since(self.since()?));
         self.0.len() >= FAILURES.into() && length().is_some_and(|length| length >= time)
@@ -111,7 +125,8 @@ impl<'a> Streak<'a> {
         self.0.iter().any(|line| line.has_any(parts))
     }
 
-    /// The last line, without an app's answer, which may be private.
+    /// The text of the newest line for a message. Credentials are masked, and an app's response body is cut off,
+    /// because it may be private.
     pub fn words(&self) -> Option<String> {
         let answers = ["body:", "error from actor service:"];
         let message = answers

@@ -1,5 +1,5 @@
-//! Mostly what separates a fault from a note. The lines are from logs of daprd 1.18.3, and
-//! `e2e/tests/plugin/compat_broken_apps.rs` causes the faults on a cluster.
+//! Tests of the health of apps, mostly of what separates a fault from a note. The log lines are from daprd 1.18.3.
+//! `e2e/tests/plugin/compat_broken_apps.rs` causes the faults on a real cluster.
 
 mod requests;
 

@@ -1,4 +1,4 @@
-//! The verdict as tables and sentences.
+//! Formats the health of apps as tables and sentences, for the terminal and the web pages.
 
 use jiff::Timestamp;
 
@@ -40,17 +40,17 @@ impl Failure {
 }
 
 impl AppHealth {
-    /// Whether it is called healthy without the evidence of any request.
+    /// Whether the app counts as healthy although no request was counted that would confirm it.
     fn is_untried(&self) -> bool {
         self.health == Health::Healthy && !self.has_counted_requests
     }
 
-    /// "namespace/ID".
+    /// The app's full name, as "namespace/app ID".
     pub fn path(&self) -> String {
         format!("{}/{}", self.namespace, self.app_id)
     }
 
-    /// "down for 5m".
+    /// The health as a table cell, with the duration of the oldest fault if known, as in "down for 5m".
     pub fn state(&self, now: Timestamp) -> Cell {
         let Cell { text, tone, .. } = self.health.cell();
         let since = self.since.map(|since| format!(" for {}", span(now.duration_since(since))));
@@ -62,7 +62,8 @@ impl AppHealth {
         vec![(&self.namespace).into(), Cell::app(&self.namespace, &self.app_id), self.state(now), ready.into()]
     }
 
-    /// The first cause and its fix.
+    /// Two table cells with the app's first cause and its fix. Without a cause, the first cell says what could not be
+    /// read, if anything.
     fn advice(&self) -> [Cell; 2] {
         match (self.causes.first(), self.not_known.first()) {
             (Some(cause), _) if cause.is_fault => [(&cause.message).into(), (&cause.fix).into()],
@@ -96,7 +97,7 @@ fn failures_view<'a>(failures: impl Iterator<Item = &'a Failure>) -> Vec<Block> 
 }
 
 impl Apps {
-    /// "1 down, 20 healthy".
+    /// The number of apps in each state of health, as in "1 down, 20 healthy".
     pub fn summary(&self) -> String {
         let counted = Health::ALL.map(|health| (self.apps.iter().filter(|app| app.health == health).count(), health));
         let parts = counted.iter().filter(|(number, _)| *number > 0);
@@ -121,7 +122,8 @@ impl Apps {
         blocks
     }
 
-    /// A narrow table, and below it all causes of each app.
+    /// The default output of `apps`: a narrow table, followed by the failures that affect several apps and by all
+    /// causes of each app.
     pub fn view(&self, now: Timestamp) -> Vec<Block> {
         let mut blocks = self.table(&["namespace", "app", "health", "ready", "reason"], |app| {
             let reason = |cause: &Cause| {
@@ -141,7 +143,7 @@ impl Apps {
         blocks
     }
 
-    /// One row for each app, with its first cause.
+    /// The output of `apps -o wide`: one row for each app, with its first cause and fix.
     pub fn wide_view(&self, now: Timestamp) -> Vec<Block> {
         self.table(&["namespace", "app", "health", "ready", "daprd", "cause", "fix"], |app| {
             let versions = Cell::or_none((!app.sidecar_versions.is_empty()).then(|| app.sidecar_versions.join(", ")));
@@ -149,7 +151,8 @@ impl Apps {
         })
     }
 
-    /// At most `most` of the broken apps.
+    /// The part of the web overview about apps: what fails now, and a table of the broken apps. Each has at most `most`
+    /// entries.
     pub fn broken_view(&self, most: usize, now: Timestamp) -> Vec<Block> {
         let rows = self.broken().take(most).map(|app| [app.cells(now), app.advice().into()].concat());
         let is_known = self.gaps.is_empty() && self.first_not_known().is_none();

@@ -1,46 +1,52 @@
-//! Hides credentials in the texts of logs, Events and errors. Components quote their connection strings in errors.
+//! Masks credentials in text from logs, Events and errors before it is shown. This is needed because Components quote
+//! their connection strings in error messages. Credentials are recognized by their form, with regular expressions.
 
 use std::sync::LazyLock;
 
 use regex::Regex;
 
-/// Ends of the names of credentials. `secret` and `token` alone are also words in sentences.
+/// Matches the end of a key that certainly names a credential, such as `password` or `client-secret`.
 const NAME: &str =
     r"passw(?:or)?d|passphrase|pwd|\bpass|[\w-](?:secret|token)|(?:api|access|account|private|master|secret)[_-]?key";
+/// Matches words that may name a credential, but also occur in ordinary sentences. The patterns treat these more
+/// cautiously than `NAME`.
 const WORD: &str = r"secret|token|credentials?|signature|\bsig";
-/// A value in quotes, which may be escaped, or in brackets.
+/// Matches a value in quotes, including escaped quotes, or in brackets or braces.
 const QUOTED: &str =
     r#"(?:\w+\(|\[\]string|[bu])?(?:\\"(?:\\\\\\"|[^"])*"|"(?:\\.|[^"])*"|'(?:\\.|[^'])*'|\[[^\]]*\]\S*|\{[^}]*\}\S*)"#;
-/// Of each match, the first group stays, and the second one if there is one.
+/// The patterns of credentials. In each match, the first capture group is kept, as is the second if there is one, and
+/// the rest becomes `***`. `NAME`, `WORD`, `QUOTED` and `HOST` are placeholders that `PATTERNS` expands.
 const CREDENTIALS: [&str; 14] = [
-    // The password of a URL may contain any character, so it ends at the last `@`.
+    // The password in a URL. It may contain almost any character, so it extends to the last `@`.
     r#"(://[^\s:/@"]*:)[^\s"]*(@)"#,
     r#"(://)[^\s:/@"]+(@)"#,
-    // A key in quotes, or with an equals sign or an arrow.
+    // A value after a key with `=`, `=>` or `->`, or after a quoted key with a colon, as in JSON.
     r#"(?i)((?:NAME|WORD)(?:(?:\\?["'])?\]?\s*(?:=>|->|=)|\\?["']\s*:)\s*)(?:QUOTED|\S+?([;&][\w ]+=|\s|$))"#,
     r"(?i)((?:NAME):\s*|(?:WORD):)(?:QUOTED|\S+)",
-    // The rest of a sentence begins with a word in lower case.
+    // After a word like "token: ", a plain lower-case word is taken for the rest of a sentence, and is not masked.
     r"((?i:WORD): +)(?:QUOTED|[a-z]*[^\sa-z:]\S*)",
     r#"(?i)((?:NAME|WORD)["'], ?(?:["']?value["']?: ?)?)(?:QUOTED)"#,
     r"(?i)(--[\w-]*(?:NAME|WORD) )(?:QUOTED|\S+)",
     r"(?i)(<[\w-]*(?:NAME|WORD)>)[^<]+",
     r#"(?i)(passw(?:or)?d:? )(?:\\?"[^"]*"|'[^']*')"#,
     r"((?i:bearer|authorization\W{1,5}\w+) )[\w.~+/=-]{8,}",
-    // Without a scheme, as for MySQL and Redis, and with a slash for Oracle. The digest of an image has no host.
+    // `user:password@host` without a URL scheme, as for MySQL and Redis, and `user/password@host:port` for Oracle. An
+    // image with a digest does not match, because no host follows its `@`.
     r#"((?:^|[\s"'=(\[])[\w.-]*:)/?[^\s/"][^\s"]*(@HOST)"#,
     r#"((?:^|[\s"'=(\[])\w+/)\S+(@(?://)?[\w.-]+:\d{2,5}\b)"#,
-    // Tokens that are known by their form: JWTs, keys of AWS, and tokens of Vault and OpenBao.
+    // Tokens with a recognizable format: JWTs, AWS access key IDs, and the tokens of Vault and OpenBao.
     r"()\b(?:eyJ[\w-]+\.[\w-]+\.[\w-]*|(?:AKIA|ASIA)[A-Z0-9]{16}|(?:hv[sb]|s)\.[\w-]{24,})",
     r"(?s)(-----BEGIN [A-Z ]*PRIVATE KEY-----).*",
 ];
-/// Characters of a quoted text.
+/// Max number of characters that `quote` returns.
 const LENGTH: usize = 500;
-/// Characters that are searched. A credential that begins in the quoted part may end after it.
+/// Max number of characters that are searched for credentials. It exceeds `LENGTH`, because a credential that begins in
+/// the returned part may end after it.
 const SEARCHED: usize = 16 * LENGTH;
 
 static PATTERNS: LazyLock<[Regex; CREDENTIALS.len()]> = LazyLock::new(|| {
     let host = r"(?:(?:tcp|unix)\(|[\w.\[\]-]+(?::\d{1,5}\b|:?(?:[^\w:]|$)))";
-    // Classes of Unicode take long to compile.
+    // `\w` and `\b` are replaced by their ASCII forms, because Unicode classes take long to compile.
     let parts = [
         ("NAME", NAME),
         ("WORD", WORD),
@@ -54,7 +60,8 @@ static PATTERNS: LazyLock<[Regex; CREDENTIALS.len()]> = LazyLock::new(|| {
     CREDENTIALS.map(|pattern| Regex::new(&whole(pattern)).expect("the patterns are valid"))
 });
 
-/// The second group is searched again, because it may be the name of the next credential.
+/// Masks all matches of one pattern. The search resumes at the start of the second capture group, because that group
+/// may be the key of the next credential.
 fn hide(text: &str, pattern: &Regex) -> String {
     let (mut masked, mut at) = (String::new(), 0);
     while let Some((found, kept)) =
@@ -66,7 +73,8 @@ fn hide(text: &str, pattern: &Regex) -> String {
     masked + &text[at..]
 }
 
-/// One line of limited length, with `***` for each credential.
+/// Prepares untrusted text for display: replaces each credential with `***`, joins the text into one line, and
+/// truncates it to 500 characters.
 pub fn quote(text: &str) -> String {
     let masked =
         PATTERNS.iter().fold(text.chars().take(SEARCHED).collect(), |text: String, pattern| hide(&text, pattern));

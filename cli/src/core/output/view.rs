@@ -1,9 +1,11 @@
-//! What a command shows. The terminal and the web pages render the same blocks.
+//! The output of a command as a list of blocks: headings, tables and notes. The terminal and the web pages render the
+//! same blocks, and this module has the renderer for the terminal.
 
 use std::fmt::Write as _;
 
 use super::words::printable;
 
+/// The meaning of a text, which determines its colour.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Tone {
     #[default]
@@ -24,7 +26,7 @@ pub enum Colours {
 pub struct Cell {
     pub text: String,
     pub tone: Tone,
-    /// The parts of the path of a page that tells more; empty if there is none.
+    /// The path segments of the web page to which the cell links; empty if it has no link.
     pub link: Vec<String>,
 }
 
@@ -46,7 +48,7 @@ impl Cell {
         Self { text: text.into(), tone, link: Vec::new() }
     }
 
-    /// Nothing applies, or nothing is known.
+    /// The placeholder `-`, for a value that does not apply or is not known.
     pub fn none() -> Self {
         Self::toned("-", Tone::Muted)
     }
@@ -65,7 +67,7 @@ impl Cell {
 }
 
 impl Block {
-    /// A table, or the sentence `if_empty`.
+    /// A table with these rows, or a note with the text `if_empty` if there are none.
     pub fn table(columns: &'static [&'static str], rows: impl IntoIterator<Item = Vec<Cell>>, if_empty: &str) -> Self {
         let rows: Vec<_> = rows.into_iter().collect();
         if rows.is_empty() { Self::note(if_empty) } else { Self::Table { columns, rows } }
@@ -94,7 +96,7 @@ impl Colours {
     }
 }
 
-/// Blocks for a terminal. Those below a heading are indented.
+/// Renders blocks as text for a terminal. Blocks that follow a heading are indented.
 pub fn text(blocks: &[Block], colours: Colours) -> String {
     let (mut out, mut indent) = (String::new(), "");
     for block in blocks {

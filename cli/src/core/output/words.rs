@@ -1,19 +1,20 @@
-//! Numbers, times and lists as people read them.
+//! Formats numbers, times and lists for people, and escapes untrusted text. It also has helpers for reading JSON
+//! fields.
 
 use std::borrow::Cow;
 
 use jiff::{SignedDuration, Timestamp};
 use serde_json::Value;
 
-/// Names in a list. Further ones are counted.
+/// Max number of names that `some` spells out. Further ones are only counted.
 const NAMED: usize = 3;
 
-/// The text of a field; empty if there is none.
+/// The value of a JSON string, or an empty string for anything else.
 pub fn text(field: &Value) -> &str {
     field.as_str().unwrap_or_default()
 }
 
-/// The items of a field; none if it is no list.
+/// The items of a JSON array, or an empty slice for anything else.
 pub fn items(field: &Value) -> &[Value] {
     field.as_array().map_or(&[], Vec::as_slice)
 }
@@ -22,12 +23,12 @@ pub fn time(field: &Value) -> Option<Timestamp> {
     field.as_str()?.parse().ok()
 }
 
-/// "1 pod", "2 pods".
+/// Formats a number with its noun in the singular or plural: "1 pod", "2 pods".
 pub fn count(number: usize, noun: &str) -> String {
     format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }
 
-/// "a, b, c and 4 more".
+/// Lists the first few names and counts the rest: "a, b, c and 4 more".
 pub fn some<T: AsRef<str>>(names: impl IntoIterator<Item = T>) -> String {
     let mut names = names.into_iter();
     let first: Vec<String> = names.by_ref().take(NAMED).map(|name| name.as_ref().to_owned()).collect();
@@ -37,7 +38,8 @@ pub fn some<T: AsRef<str>>(names: impl IntoIterator<Item = T>) -> String {
     }
 }
 
-/// The length in the largest unit of which there are two.
+/// Formats the absolute length of a duration, rounded down, in the largest unit that fits at least twice. So 90 seconds
+/// are "90s", and 150 seconds are "2m".
 pub fn span(duration: SignedDuration) -> String {
     let seconds = duration.as_secs().unsigned_abs();
     let unit = [(86_400, "d"), (3_600, "h"), (60, "m")].into_iter().find(|(length, _)| seconds >= 2 * length);
@@ -45,7 +47,7 @@ pub fn span(duration: SignedDuration) -> String {
     format!("{}{unit}", seconds / length)
 }
 
-/// "in 3d", "5m ago".
+/// Formats a time relative to `now`: "in 3d", "5m ago".
 pub fn when(time: Timestamp, now: Timestamp) -> String {
     let span = span(time.duration_since(now));
     if time > now { format!("in {span}") } else { format!("{span} ago") }
@@ -56,7 +58,8 @@ pub fn size(bytes: f64) -> String {
     unit.map_or_else(|| format!("{bytes} B"), |(power, unit)| format!("{:.1} {unit}", bytes / 2_f64.powi(power)))
 }
 
-/// Text from the cluster cannot move the cursor of a terminal, begin a line, or reverse the writing direction.
+/// Escapes control and bidirectional characters, so that text from the cluster cannot move a terminal's cursor, begin a
+/// new line, or reverse the writing direction.
 pub fn printable(text: &str) -> Cow<'_, str> {
     if !text.contains(rules::is_active) {
         return text.into();
@@ -64,13 +67,14 @@ pub fn printable(text: &str) -> Cow<'_, str> {
     text.chars().map(|c| if rules::is_active(c) { c.escape_default().to_string() } else { c.to_string() }).collect()
 }
 
-/// The same for JSON, which keeps its meaning. Only its strings can have such characters, apart from line breaks.
+/// Like `printable`, but for serialized JSON. It uses `\u` escapes and keeps line breaks, so the JSON keeps its
+/// meaning: apart from line breaks, such characters can occur only inside its strings.
 pub fn printable_json(json: &str) -> String {
     let escape = |c: char| if c != '\n' && rules::is_active(c) { format!("\\u{:04x}", u32::from(c)) } else { c.into() };
     json.chars().map(escape).collect()
 }
 
-/// Major and minor number of `v1.18.3-rc.1` or `1.34+`.
+/// Parses the major and minor number from a version such as `v1.18.3-rc.1` or `1.34+`.
 pub fn minor_version(version: &str) -> Option<(u32, u32)> {
     let (major, rest) = version.trim_start_matches('v').split_once('.')?;
     Some((major.parse().ok()?, rest.split(|c: char| !c.is_ascii_digit()).next()?.parse().ok()?))

@@ -1,4 +1,5 @@
-//! Finds the paths that other files give to a self-hosted daprd, or to a cluster instead.
+//! Finds out which paths of a repository are meant for a self-hosted daprd, and which for a cluster. It reads the files
+//! of `dapr run -f` and Docker Compose, and the commands in scripts and Markdown pages.
 
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
@@ -11,14 +12,16 @@ use super::path::clean;
 use crate::core::output::words::{items, text};
 
 const RUN_FILE_FIELDS: [&str; 3] = ["resourcesPath", "resourcesPaths", "configFilePath"];
+/// The flags of `dapr run` and daprd that take a folder of resources. They also match with a second leading dash.
 const FLAGS: [&str; 3] = ["-resources-path", "-components-path", "-d"];
 
-/// Whether a text may be a file of `dapr run -f` or of Docker Compose.
+/// A cheap test of whether a text may be a file for `dapr run -f` or for Docker Compose, and so is worth parsing.
 pub fn may_name_paths(text: &str) -> bool {
     RUN_FILE_FIELDS.iter().any(|field| text.contains(field)) || text.contains("services:") && text.contains("daprd")
 }
 
-/// The files and folders that a document in `folder` gives to daprd.
+/// The files and folders that a `dapr run -f` or Compose file passes to daprd. `document` is the parsed file, and
+/// `folder` is where it lies.
 pub fn paths(folder: &Path, document: &Value) -> Vec<PathBuf> {
     let services = document["services"].as_object().into_iter().flatten();
     let mounted = services.flat_map(|(_, service)| of_compose_service(folder, service));
@@ -29,7 +32,8 @@ fn texts(field: &Value) -> impl Iterator<Item = &str> {
     items(field).iter().chain([field]).filter_map(Value::as_str)
 }
 
-/// With `containerImage` it is for `dapr run -k`.
+/// The resource and configuration paths in a file for `dapr run -f`. Empty if an app has `containerImage`, because the
+/// file is then for Kubernetes (`dapr run -k`).
 fn of_run_file(folder: &Path, file: &Value) -> Vec<PathBuf> {
     let apps = items(&file["apps"]);
     if apps.is_empty() || apps.iter().any(|app| app["containerImage"].is_string()) {
@@ -43,7 +47,8 @@ fn of_run_file(folder: &Path, file: &Value) -> Vec<PathBuf> {
     paths
 }
 
-/// The arguments of daprd that lie in a volume, as paths of the host.
+/// For a Compose service that runs daprd, translates its resource and configuration paths from the container to the
+/// host, through the service's volumes.
 fn of_compose_service(folder: &Path, service: &Value) -> Vec<PathBuf> {
     let command = texts(&service["entrypoint"]).chain(texts(&service["command"]));
     let words: Vec<&str> = command.flat_map(words).collect();
@@ -64,7 +69,8 @@ fn of_compose_service(folder: &Path, service: &Value) -> Vec<PathBuf> {
     paths
 }
 
-/// The pattern of a path with variables of Compose, which may stand for anything.
+/// Turns a path with Compose variables, such as `${DIR}`, into a glob with `*` for each variable. `None` if the path
+/// has no `$`.
 pub fn pattern(path: &Path) -> Option<Glob> {
     static VARIABLE: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"\$\{[^}]*\}|\$[[:word:]]+").expect("it is valid"));
     Glob::new(&VARIABLE.replace_all(path.to_str().filter(|path| path.contains('$'))?, "*")).ok()
@@ -84,7 +90,8 @@ pub fn is_script(name: &str) -> bool {
     ["bat", "cmd", "makefile", "md", "ps1", "sh"].iter().any(|known| extension.eq_ignore_ascii_case(known))
 }
 
-/// The folders that the commands of a script in `folder` may mean. It may change to a subfolder first.
+/// The resource folders that the commands of a script in `folder` may pass to daprd. The script may change into a
+/// subfolder first, so each path is also tried without its leading `../`.
 pub fn mentioned(folder: &Path, script: &str) -> Vec<PathBuf> {
     let mut paths = Vec::new();
     for line in script.lines().filter(|line| line.contains("dapr run") || line.contains("-path")) {

@@ -1,8 +1,9 @@
-//! Patterns of `--exclude`.
+//! Glob patterns for paths, as in `analyze --exclude`.
 
 use std::path::Path;
 
-/// Matches the end of a path. `*` and `?` stay within one name, and `**` stands for any folders.
+/// A pattern that matches the last segments of a path. `*` and `?` match within one segment, and `**` matches any
+/// number of folders.
 #[derive(Debug, Clone)]
 pub struct Glob {
     names: Vec<Vec<char>>,
@@ -26,9 +27,10 @@ impl Glob {
     }
 }
 
-/// `star` stands for any items. The time is the product of both lengths.
+/// Wildcard matching, used both for the characters of a name and for the segments of a path. `star` matches any number
+/// of items, and `is_same` compares all other parts. It takes time proportional to the product of both lengths.
 fn fits<T: PartialEq>(pattern: &[T], items: &[T], star: &T, is_same: impl Fn(&T, &T) -> bool) -> bool {
-    // Whether the pattern so far matches so many items.
+    // `reached[n]` says whether the part of the pattern processed so far matches the first `n` items.
     let mut reached: Vec<bool> = (0..=items.len()).map(|count| count == 0).collect();
     for part in pattern {
         reached = if part == star {

@@ -1,4 +1,5 @@
-//! What a kustomization refers to, and whether it can be built without a download or a plugin.
+//! Reads a `kustomization.yaml`: the resources and patches that it refers to, and whether it is safe to build, which
+//! means without downloads or plugins.
 
 use std::ffi::OsStr;
 use std::path::{Component, Path, PathBuf};
@@ -12,25 +13,26 @@ use crate::core::output::words::{items, text};
 pub const FILE_NAMES: [&str; 3] = ["kustomization.yaml", "kustomization.yml", "Kustomization"];
 const RESOURCES: [&str; 3] = ["resources", "bases", "components"];
 const PATCHES: [&str; 4] = ["patches", "patchesStrategicMerge", "patchesJson6902", "replacements"];
-/// Their configurations can name programs and URLs.
+/// The fields that configure plugins or Helm charts. They can name programs and URLs, so a kustomization that uses them
+/// is not built.
 const PLUGINS: [&str; 5] = ["generators", "transformers", "validators", "helmCharts", "helmChartInflationGenerator"];
-/// Fields in which nothing is a path.
+/// The fields whose values are never file paths, and so are not checked for URLs.
 const TEXTS: [&str; 7] = ["annotations", "commonAnnotations", "commonLabels", "literals", "metadata", "pairs", "patch"];
 
 pub struct Kustomization {
-    /// Files, and the folders of other kustomizations.
+    /// The included resources: manifest files, and the folders of other kustomizations.
     pub resources: Vec<PathBuf>,
     /// The files of patches and replacements; inline ones are not among them.
     pub patches: Vec<PathBuf>,
-    /// It cannot be built alone.
+    /// Whether this is a Kustomize component, which cannot be built on its own.
     pub is_component: bool,
-    /// Selectors of the objects that are patched.
+    /// The selectors with which patches and replacements choose their target objects.
     targets: Vec<Value>,
-    /// Patches that name their object themselves.
+    /// The texts of inline patches without a selector. Such a patch names its target object in its own text.
     inline: Vec<String>,
 }
 
-/// No reason quotes a URL, which may have a token.
+/// Why a kustomization is not built. The messages never quote a URL, because it may contain a token.
 #[derive(Debug, thiserror::Error)]
 pub enum UnsafeKustomization {
     #[error("it has the field {0}, which can run plugins")]
@@ -47,12 +49,12 @@ pub fn is_file_name(name: &OsStr) -> bool {
     FILE_NAMES.iter().any(|known| name.eq_ignore_ascii_case(known))
 }
 
-/// Kustomize ignores the case of fields.
+/// Whether `field` is one of `names`, ignoring case as Kustomize does.
 fn is_among(field: &str, names: &[&str]) -> bool {
     names.iter().any(|name| name.eq_ignore_ascii_case(field))
 }
 
-/// The items of these fields.
+/// The items of all top-level lists in `json` whose field name is one of `names`.
 fn listed<'a>(json: &'a Value, names: &'a [&str]) -> impl Iterator<Item = &'a Value> {
     let fields = json.as_object().into_iter().flatten();
     fields.filter(|(field, _)| is_among(field, names)).flat_map(|(_, list)| items(list))
@@ -75,7 +77,8 @@ impl Kustomization {
         }
     }
 
-    /// Whether a patch that is no file of its own may change the object. A name in a selector can be a pattern.
+    /// Whether an inline patch, or a patch with a target selector, may change the object. A kind or name in a selector
+    /// that looks like a pattern is assumed to match.
     pub fn may_patch(&self, object: &Object) -> bool {
         let kind = text(&object.json()["kind"]);
         let fits = |wanted: &str, found: &str| wanted.is_empty() || wanted == found || wanted.contains(['*', '|', '[']);
@@ -86,7 +89,8 @@ impl Kustomization {
     }
 }
 
-/// The resources of a kustomization in `folder`, and every other text in it that may name a file of that folder.
+/// Checks that the kustomization in `folder` is safe to build, and returns its inputs. The first list has its
+/// resources. The second has every string in it that could name a file below `folder`, whether or not that file exists.
 pub fn inputs(folder: &Path, json: &Value) -> Result<(Vec<PathBuf>, Vec<PathBuf>), UnsafeKustomization> {
     if let Some(field) = PLUGINS.into_iter().find(|field| listed(json, &[*field]).next().is_some()) {
         return Err(UnsafeKustomization::Plugin(field));
@@ -98,7 +102,8 @@ pub fn inputs(folder: &Path, json: &Value) -> Result<(Vec<PathBuf>, Vec<PathBuf>
     Ok((resources, files.collect()))
 }
 
-/// Kustomize takes an entry for a Git repository by its form, even if a folder has that name.
+/// Resolves a resource entry to a local path. An entry that looks like a Git URL is rejected, because Kustomize would
+/// fetch it even if a local folder has that name.
 fn resource(folder: &Path, entry: &str) -> Result<PathBuf, UnsafeKustomization> {
     if entry.contains([':', '@', '?']) || entry.to_ascii_lowercase().starts_with("github.com") {
         return Err(UnsafeKustomization::Remote);
@@ -115,7 +120,8 @@ fn resource(folder: &Path, entry: &str) -> Result<PathBuf, UnsafeKustomization> 
     Ok(path)
 }
 
-/// Kustomize downloads any file whose path is a URL.
+/// Collects into `texts` all strings below `value` that may be file paths. Fails if one is an HTTP URL, because
+/// Kustomize would download it.
 fn local_texts<'a>(field: &str, value: &'a Value, texts: &mut Vec<&'a str>) -> Result<(), UnsafeKustomization> {
     match value {
         _ if !field.is_ascii() => Err(UnsafeKustomization::Field),

@@ -1,8 +1,8 @@
-//! Paths as files of a repository write them.
+//! Normalizes the paths that the files of a repository use to refer to each other.
 
 use std::path::{Component, Path, PathBuf};
 
-/// Resolves `.` and `..` by the text alone.
+/// Resolves `.` and `..` lexically, without looking at the file system or following symbolic links.
 pub fn clean(path: &Path) -> PathBuf {
     let mut clean = PathBuf::new();
     for part in path.components() {

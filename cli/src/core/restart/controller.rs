@@ -1,4 +1,5 @@
-//! The workloads that replace their pods one by one when their template changes.
+//! A common view of Deployments, StatefulSets and DaemonSets for the command `restart`: their pod template, the
+//! progress of their rollout, and whether restarting them is unsafe.
 
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::apps::v1::{DaemonSet, Deployment, StatefulSet};
@@ -9,19 +10,22 @@ use rules::hazard::{Hazard, opts_out};
 
 /// The annotation of a pod template with which kubectl and this plugin restart a workload.
 pub const RESTARTED_AT: &str = "kubectl.kubernetes.io/restartedAt";
-/// Only this plugin sets it too, so that a tenant's restart of a broken app does not stop the restarts of all others.
+/// A second annotation of the pod template that only this plugin sets. A workload that is down after this plugin
+/// restarted it blocks all further restarts, and a tenant's own restart of a broken app must not have that effect.
 pub const RESTARTED_BY_PLUGIN: &str = "kubectl-dapr/restartedAt";
 
 #[derive(Clone, Debug)]
 pub struct Controller {
     pub template: PodTemplateSpec,
+    /// Why restarting the workload is unsafe or would have no effect, if there is such a reason.
     pub hazard: Option<Hazard>,
-    /// Whether all its pods are of the present template.
+    /// Whether all pods of the workload have its current template.
     pub is_updated: bool,
-    /// Whether it has as many available pods as it wants.
+    /// Whether the workload has as many available pods as it asks for.
     pub is_available: bool,
 }
 
+/// The hazard in a workload's metadata: it has opted out of restarts by an annotation, or another object owns it.
 fn owner(metadata: &ObjectMeta) -> Option<Hazard> {
     if opts_out(metadata) {
         return Some(Hazard::OptedOut);
@@ -29,7 +33,8 @@ fn owner(metadata: &ObjectMeta) -> Option<Hazard> {
     metadata.owner_references.iter().flatten().next().map(|owner| Hazard::Owned(owner.kind.clone()))
 }
 
-/// The pods that a field such as `maxUnavailable` stands for, if a share is rounded up or down.
+/// Converts a field such as `maxUnavailable` into a number of pods, using `default` if it is unset. A percentage refers
+/// to `of` replicas, and is rounded up or down as `rounds_up` says.
 fn pods(field: Option<IntOrString>, default: &str, of: i32, rounds_up: bool) -> i64 {
     match field.unwrap_or_else(|| IntOrString::String(default.into())) {
         IntOrString::Int(pods) => pods.into(),
@@ -40,13 +45,15 @@ fn pods(field: Option<IntOrString>, default: &str, of: i32, rounds_up: bool) -> 
     }
 }
 
-/// If a strategy allows neither a spare pod nor a missing one, Kubernetes stops one.
+/// Returns a hazard if a rolling update may stop all `wanted` pods at once. If the strategy allows neither a surge nor
+/// an unavailable pod, Kubernetes still stops one pod.
 fn stops_all(surge: i64, unavailable: i64, wanted: i32) -> Option<Hazard> {
     (wanted > 0 && unavailable.max((surge == 0).into()) >= wanted.into()).then_some(Hazard::AllUnavailable)
 }
 
 impl Controller {
-    /// Whether this plugin has restarted it within a day, and it lacks available pods.
+    /// Whether this plugin has restarted the workload within the last 24 hours, and the workload lacks available pods
+    /// now.
     pub fn is_down_since_restart(&self, now: Timestamp) -> bool {
         let annotations = self.template.metadata.as_ref().and_then(|metadata| metadata.annotations.as_ref());
         let restarted = annotations.and_then(|all| all.get(RESTARTED_BY_PLUGIN)?.parse::<Timestamp>().ok());
@@ -88,7 +95,8 @@ impl From<StatefulSet> for Controller {
             _ if wanted == 1 => Some(Hazard::OneReplica),
             _ => stops_all(0, pods(update.max_unavailable, "1", wanted, true), wanted),
         };
-        // The controller adds these volumes to each pod, and a pod that mounts them is invalid without them.
+        // Add a volume for each claim template, as the StatefulSet controller does for each pod. Without them, a pod
+        // that mounts these volumes would be invalid in the dry run.
         let volumes = spec.template.spec.get_or_insert_default().volumes.get_or_insert_default();
         for name in spec.volume_claim_templates.into_iter().flatten().filter_map(|claim| claim.metadata.name) {
             let claim = PersistentVolumeClaimVolumeSource { claim_name: name.clone(), read_only: None };

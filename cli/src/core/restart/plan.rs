@@ -1,4 +1,5 @@
-//! What the command will do with each workload whose sidecar is outdated.
+//! The plan of the command `restart`: for each workload with an outdated sidecar, what is outdated, and whether the
+//! workload is restarted, postponed, skipped or blocked.
 
 use std::collections::BTreeSet;
 
@@ -16,7 +17,7 @@ use crate::core::output::words::some;
 
 const RETIRED: &str = "roots: it trusts a retired one";
 
-/// What holds for all workloads.
+/// The cluster-wide facts against which every workload's sidecars are compared.
 #[derive(Debug, Default)]
 pub struct Facts {
     /// Sentry's trust anchors; empty if they cannot be read.
@@ -30,13 +31,14 @@ pub struct Facts {
 #[serde(rename_all = "camelCase")]
 pub enum Action {
     Restart,
-    /// It is beyond the limit of this run.
+    /// The workload needs a restart, but is beyond the `--limit` of this run.
     Later,
-    /// A restart is not safe.
+    /// The workload is left alone because of a hazard, for example because all its pods would stop at once.
     Skip,
-    /// A restart would not bring a current sidecar, or that is not known.
+    /// The dry run of a new pod failed, or showed that a restart would not bring a current sidecar.
     Blocked,
-    /// It is current, but an earlier restart has left it without its pods. The next one could do the same.
+    /// The workload is up to date, but has lacked available pods since this plugin restarted it. No other workload is
+    /// restarted then, because the same could happen to it.
     Unavailable,
 }
 
@@ -46,9 +48,10 @@ pub struct Entry {
     #[serde(flatten)]
     pub name: Name,
     pub app_ids: Vec<String>,
+    /// Descriptions of what is outdated, such as the image or the roots.
     pub outdated: Vec<String>,
     pub action: Action,
-    /// Why it is skipped or blocked.
+    /// Why the workload is skipped, blocked or unavailable.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
 }
@@ -60,7 +63,8 @@ pub struct Plan {
 }
 
 impl Entry {
-    /// `None` if its sidecars are current. `given`: the result of [`Sidecar::given`].
+    /// Decides what to do with a workload. `None` if its sidecars are current and there is nothing to report. `given`
+    /// is the sidecar that a new pod would get, from [`Sidecar::given`].
     pub fn of(target: &Target, given: &Result<Sidecar, String>, facts: &Facts) -> Option<Self> {
         let hazard = target.hazard();
         let differences = |sidecar: Sidecar| match given {
@@ -74,7 +78,8 @@ impl Entry {
         let is_down = target.controller.as_ref().is_some_and(|it| it.is_down_since_restart(facts.now));
         let (action, reason) = match (hazard, given) {
             (None, Err(why)) => (Action::Blocked, Some(why.clone())),
-            // A pinned image is named in any case, because an upgrade has passed it by.
+            // A workload with a pinned sidecar image is listed even if nothing else is outdated, because upgrades do
+            // not change its image.
             (None, Ok(_)) if outdated.is_empty() && is_down => {
                 (Action::Unavailable, Some("it lacks pods since its restart; `kubectl dapr apps` tells why".into()))
             }
@@ -94,7 +99,7 @@ impl Entry {
 }
 
 impl Plan {
-    /// At most `limit` workloads are restarted.
+    /// Builds the plan. Only the first `limit` restarts are kept, and the others become `Action::Later`.
     pub fn new(mut workloads: Vec<Entry>, limit: usize, gaps: Vec<Gap>) -> Self {
         for entry in workloads.iter_mut().filter(|entry| entry.action == Action::Restart).skip(limit) {
             entry.action = Action::Later;
@@ -102,6 +107,7 @@ impl Plan {
         Self { workloads, gaps }
     }
 
+    /// The entries that have this action.
     pub fn with(&self, action: Action) -> Vec<&Entry> {
         self.workloads.iter().filter(|entry| entry.action == action).collect()
     }

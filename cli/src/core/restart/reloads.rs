@@ -1,6 +1,8 @@
-//! The resources that have changed since a sidecar started, and that its version does not reload.
+//! Finds the resources that have changed since a sidecar started, and that its version of daprd does not hot-reload.
+//! Only a restart applies such a change.
 //!
-//! A rule of `analyze` knows that, but names only the oldest pod. So it is asked again for each workload.
+//! The rule `NOT_RELOADED` of `analyze` detects this, but names only the oldest affected pod. So the rule is run again
+//! for the pods of each workload.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -10,7 +12,8 @@ use rules::{Finding, Inventory, Kind, Object};
 
 use super::target::Target;
 
-/// By namespace: the resources that some sidecar has missed, and the Configurations, which tell who reloads.
+/// The objects needed to rerun the rule, by namespace: the resources whose change some sidecar has missed, and the
+/// Configurations, which determine whether a sidecar has hot reload.
 #[derive(Debug, Default)]
 pub struct Reloads(HashMap<String, Vec<Arc<Object>>>);
 
@@ -33,7 +36,8 @@ impl Reloads {
         Self(missed)
     }
 
-    /// Each as "Resiliency retries".
+    /// The resources whose changes the workload's sidecars have missed, each as kind and name, such as "Resiliency
+    /// retries".
     pub fn missed_by(&self, target: &Target) -> Vec<String> {
         let Some(objects) = self.0.get(&target.name.namespace) else { return Vec::new() };
         let pods = target.pods.iter().filter_map(|pod| Object::new(serde_json::to_value(pod).ok()?, ""));

@@ -1,5 +1,5 @@
-//! Follows the restart of one workload. It has succeeded when all pods are new and current, and the app has no fault that
-//! it did not have before.
+//! Tracks the restart of one workload, and decides when it has succeeded or failed. It has succeeded when all pods are
+//! new and have the expected sidecar, and the app has no fault that it did not have before.
 
 use std::collections::BTreeSet;
 
@@ -12,19 +12,21 @@ use crate::core::facts::pod::is_ready;
 use crate::core::health::{AppHealth, Cause};
 use crate::core::output::words::span;
 
-/// A fault may last this long, because a sidecar may exit once at its start, and jobs are late while their host moves.
+/// How long a new fault is tolerated before the restart counts as failed. A sidecar may exit once at its start, and
+/// jobs are late while their host moves.
 const TRANSIENT: SignedDuration = SignedDuration::from_secs(30);
 
 #[derive(Debug)]
 pub struct Rollout {
+    /// The sidecar that the new pods should have, according to the dry run.
     given: Sidecar,
     /// UIDs of the pods before the restart.
     old_pods: BTreeSet<Option<String>>,
-    /// Reasons of the faults before the restart.
+    /// The reason codes of the faults that the apps already had before the restart.
     old_faults: BTreeSet<&'static str>,
-    /// How long it may take until another new pod is ready.
+    /// How long to wait for the next new pod to become ready. This is the value of `--wait`.
     patience: SignedDuration,
-    /// The most new pods that were ready, and since when.
+    /// The highest number of new pods that were ready at once, and when that number was first reached.
     progress: (usize, Timestamp),
     faulty_since: Option<Timestamp>,
 }
@@ -41,7 +43,7 @@ fn causes(apps: &[AppHealth]) -> impl Iterator<Item = &Cause> {
 }
 
 impl Rollout {
-    /// `target` and `apps`: the state before the restart.
+    /// Starts tracking. `target` and `apps` must be the state of the workload and its apps from before the restart.
     pub fn new(target: &Target, apps: &[AppHealth], given: Sidecar, patience: SignedDuration, now: Timestamp) -> Self {
         Self {
             given,
@@ -57,13 +59,15 @@ impl Rollout {
         now.duration_since(self.progress.1) >= self.patience
     }
 
+    /// Evaluates the current state of the workload and its apps, and returns whether to keep waiting.
     pub fn look(&mut self, target: &Target, apps: &[AppHealth], now: Timestamp) -> Outcome {
         let new = target.pods.iter().filter(|pod| !self.old_pods.contains(&pod.metadata.uid));
         let (ready, unready): (Vec<&Pod>, Vec<&Pod>) = new.partition(|pod| is_ready(pod));
         if ready.len() > self.progress.0 {
             self.progress = (ready.len(), now);
         }
-        // A former attempt may have left the same fault.
+        // A fault that existed before still counts if it affects a new, unready pod, because an earlier attempt to
+        // restart may have left the same fault.
         let names_unready = |cause: &Cause| {
             unready.iter().filter_map(|pod| pod.metadata.name.as_ref()).any(|pod| cause.pods.contains(pod))
         };
@@ -85,7 +89,8 @@ impl Rollout {
         }
     }
 
-    /// Another replica of the injector may have answered than in the dry run.
+    /// Verifies that every new pod has the expected sidecar. It may not, because another replica of the injector may
+    /// have handled it than the one that answered the dry run.
     fn judge_sidecars(&self, target: &Target) -> Outcome {
         let difference = |pod: &Pod| match Sidecar::of(pod) {
             Some(sidecar) => sidecar.differences(&self.given).into_iter().next(),

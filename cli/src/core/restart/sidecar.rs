@@ -1,4 +1,4 @@
-//! Compares the sidecar of a running pod with the one that the injector gives now.
+//! Compares the sidecar of a running pod with the one that the injector would add to a new pod now.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,11 +11,11 @@ use crate::core::facts::seen::Seen;
 use crate::core::output::mask::quote;
 use crate::core::output::words::some;
 
-/// The parts of a sidecar that are compared.
+/// The parts of a sidecar that are compared: its image, its arguments and its trust anchors.
 #[derive(Clone, Debug)]
 pub struct Sidecar {
     image: String,
-    /// The values by flag.
+    /// The command-line arguments, as the list of values of each flag.
     arguments: BTreeMap<String, Vec<String>>,
     anchors: Vec<Certificate>,
 }
@@ -35,14 +35,15 @@ impl Sidecar {
             }
             arguments.entry(flag.into()).or_default().extend(value.map(String::from));
         }
-        // It may be the name of the pod.
+        // The app ID is not compared, because it may default to the pod's name, which differs in the dry run.
         arguments.remove("--app-id");
         let anchors = daprd.env.iter().flatten().find(|variable| variable.name == "DAPR_TRUST_ANCHORS");
         let anchors = Certificate::from_pem(anchors.and_then(|it| it.value.as_deref()).unwrap_or_default().as_bytes());
         Some(Self { image: daprd.image.clone().unwrap_or_default(), arguments, anchors })
     }
 
-    /// The sidecar in the answer to a dry run, or why a restart would not bring a current one.
+    /// Extracts the sidecar from the pod that a dry run returned. The error says why a restart would not bring a
+    /// current sidecar: the dry run failed, no sidecar was injected, or the injector's roots are outdated.
     pub fn given(answer: &Seen<Pod>, published: &[Certificate], retired: &RetiredRoots) -> Result<Self, String> {
         let pod = answer.as_ref().map_err(|reason| format!("the dry run of a new pod fails: {reason}"))?;
         let sidecar = Self::of(pod).ok_or_else(|| {
@@ -63,7 +64,8 @@ impl Sidecar {
         retired.are_among(&self.anchors)
     }
 
-    /// A root that its rotation has removed since is no reason for a restart, or each rotation would need two.
+    /// Describes the problem if the sidecar lacks one of the roots in `anchors`. An extra root that a rotation has
+    /// since removed does not count, because each rotation would then need two restarts.
     pub fn lack_of(&self, anchors: &[Certificate]) -> Option<String> {
         match Trust::of(&self.anchors, anchors)? {
             Trust::Current => None,
@@ -72,7 +74,8 @@ impl Sidecar {
         }
     }
 
-    /// Names no value of an argument.
+    /// Describes how this sidecar differs from `given`, the one that a new pod would get. For arguments it names only
+    /// the flags, never their values.
     pub fn differences(&self, given: &Self) -> Vec<String> {
         let image = (self.image != given.image).then(|| format!("image: {} instead of {}", self.image, given.image));
         let flags = self.arguments.keys().chain(given.arguments.keys());

@@ -1,4 +1,5 @@
-//! The pods with a sidecar, by what has made them.
+//! Groups pods by the workload that owns them, for the command `restart`. It also decides whether restarting a workload
+//! is unsafe, and builds the pod for the dry run that previews its new sidecar.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt;
@@ -13,33 +14,34 @@ use super::controller::Controller;
 use super::sidecar::{Sidecar, container};
 use crate::core::facts::pod::SIDECAR;
 
-/// The injector's labels.
+/// The label that the injector puts on each pod to which it has added a sidecar.
 const INJECTED: &str = "dapr.io/sidecar-injected";
 const APP_ID: &str = "dapr.io/app-id";
-/// With this annotation, the injector answers the dry run of any user.
+/// The annotation that makes the injector add a sidecar in a dry run, whichever user sends it.
 const PREVIEW: &str = "sidecar-injector.dapr.io/preview";
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub struct Name {
     pub namespace: String,
-    /// A kind of another API group than those of Kubernetes' workloads has its group too.
+    /// The workload's kind. Outside of Kubernetes' own workload API groups it includes the group, as in
+    /// `Rollout.argoproj.io`.
     pub kind: String,
     #[serde(rename = "name")]
     pub object: String,
 }
 
-/// A workload, or a pod without one.
+/// A candidate for a restart: a workload with its pods, or a single pod that has no owner.
 #[derive(Clone, Debug)]
 pub struct Target {
     pub name: Name,
-    /// Those that have neither ended nor are being deleted.
+    /// The workload's pods, without those that have terminated or are being deleted.
     pub pods: Vec<Pod>,
-    /// `None` for other kinds than Deployments, StatefulSets and DaemonSets.
+    /// The state of the Deployment, StatefulSet or DaemonSet. `None` for other kinds, and until it has been read.
     pub controller: Option<Controller>,
 }
 
 impl Name {
-    /// "Deployment/cart".
+    /// The kind and the name, as in "Deployment/cart".
     pub fn title(&self) -> String {
         format!("{}/{}", self.kind, self.object)
     }
@@ -76,7 +78,8 @@ fn app_id(pod: &Pod) -> Option<&str> {
 }
 
 impl Target {
-    /// Sorted by name, and still without their controllers.
+    /// Groups pods by their workload, sorted by name. `replica_sets` leads from a pod's ReplicaSet to its Deployment.
+    /// The field `controller` of each result is not filled in yet.
     pub fn all(pods: Vec<Pod>, replica_sets: &[ObjectMeta]) -> Vec<Self> {
         let above: HashMap<_, _> =
             replica_sets.iter().filter_map(|set| Some((set.uid.as_ref()?, controller_of(set)?))).collect();
@@ -95,12 +98,13 @@ impl Target {
         self.pods.iter().filter_map(Sidecar::of)
     }
 
-    /// Each pod of a StatefulSet may be an app of its own.
+    /// The app IDs of the pods. There can be several, because each pod of a StatefulSet may be an app of its own.
     pub fn app_ids(&self) -> BTreeSet<&str> {
         self.pods.iter().filter_map(app_id).collect()
     }
 
-    /// That of the controller, or else what a pod was before the injection.
+    /// The controller's pod template. Without a controller, it is reconstructed from the first pod by removing the
+    /// sidecar.
     fn template(&self) -> PodTemplateSpec {
         if let Some(controller) = &self.controller {
             return controller.template.clone();
@@ -113,6 +117,7 @@ impl Target {
         PodTemplateSpec { metadata: Some(pod.metadata), spec: Some(spec) }
     }
 
+    /// Why the workload must not be restarted, if there is such a reason.
     pub fn hazard(&self) -> Option<Hazard> {
         let template = self.template();
         let has_own = template.spec.as_ref().and_then(container).is_some();
@@ -132,12 +137,13 @@ impl Target {
         }
     }
 
-    /// The pod whose dry run shows what a new one would get.
+    /// Builds the pod for the dry run that shows which sidecar a new pod of this workload would get.
     pub fn preview(&self) -> Pod {
         let PodTemplateSpec { metadata, spec } = self.template();
         let ObjectMeta { labels, mut annotations, .. } = metadata.unwrap_or_default();
         annotations.get_or_insert_default().insert(PREVIEW.into(), "true".into());
-        // A name that exists is refused in a dry run too, and without one a StatefulSet's pod may have no app ID.
+        // Use a made-up name. The name of an existing pod is rejected even in a dry run, and without any name the pod
+        // of a StatefulSet may have no app ID.
         let name = Some("dapr-restart-preview".into());
         Pod { metadata: ObjectMeta { name, labels, annotations, ..ObjectMeta::default() }, spec, status: None }
     }

@@ -1,5 +1,6 @@
-//! The app's requests to its sidecar, by HTTP and gRPC. They show what no counter of a Component or a callee has: locks,
-//! actors, workflows, and requests that fail before they reach their peer.
+//! Reads the metrics of the sidecar's own HTTP and gRPC API, which count the app's requests to its sidecar. They add
+//! what the counters for Components and called apps miss: locks, actors, workflows, and requests that fail before they
+//! reach their target.
 
 use literals::prometheus::label;
 
@@ -7,7 +8,8 @@ use super::counts::{Counts, Flows, Kind, Outcome, Peer};
 use crate::core::facts::metrics::Metrics;
 use crate::core::output::mask::quote;
 
-/// The first part of the paths of each API, and parts of the names of its gRPC methods. The first match counts.
+/// How to recognize each of Dapr's APIs: by its HTTP path segment after the version, or by a substring of its gRPC
+/// method name. Spaces separate alternatives, and the first matching entry wins.
 const APIS: [(Kind, &str, &str); 12] = [
     (Kind::Actor, "actors", "Actor"),
     (Kind::Workflow, "workflows", "Workflow StartInstance RaiseEvent"),
@@ -23,7 +25,8 @@ const APIS: [(Kind, &str, &str); 12] = [
     (Kind::Lock, "lock unlock", "Lock Unlock"),
 ];
 
-/// `None` for probes and metadata, which others than the app ask for.
+/// Determines the target of an HTTP request from its path. `None` for health probes, metadata and shutdown, which are
+/// not the app's own traffic.
 fn of_path(path: &str) -> Option<Peer> {
     let mut parts = path.split('/').filter(|part| !["", "bulk", "http:", "https:"].contains(part));
     let (kind, name) = match (parts.next(), parts.next().unwrap_or_default()) {
@@ -33,7 +36,7 @@ fn of_path(path: &str) -> Option<Peer> {
             let known = APIS.iter().find(|(_, paths, _)| paths.split(' ').any(|path| path == api));
             (known.map_or(Kind::Api, |(kind, ..)| *kind), parts.next())
         }
-        // The callee is in a header.
+        // Any other path is a service invocation whose target app is named in a header.
         _ => (Kind::Call, None),
     };
     let is_named = kind.has_component() || matches!(kind, Kind::Call | Kind::Actor);
@@ -41,7 +44,8 @@ fn of_path(path: &str) -> Option<Peer> {
     Some(Peer { kind, name: name.into(), topic: None })
 }
 
-/// `None` for the requests of other sidecars, of workflow workers, and of this plugin.
+/// Determines the kind of a gRPC request from its method. `None` for the requests of other sidecars, of workflow
+/// workers, and of this plugin.
 fn of_method(method: &str) -> Option<Peer> {
     let kind = match method.trim_start_matches('/').split_once('/')? {
         ("TaskHubSidecarService", name) if !["StartInstance", "RaiseEvent"].contains(&name) => return None,
@@ -54,7 +58,9 @@ fn of_method(method: &str) -> Option<Peer> {
     Some(Peer { kind, name: String::new(), topic: None })
 }
 
-/// The sidecar answers with a 400 or a 404 if it lacks a Component, but passes on those of an app.
+/// Classifies the HTTP or gRPC status of a request. For a Component, a 400 or 404 is a failure, because the sidecar
+/// answers so if it lacks the Component. For a call to an app it is only a refusal, because the sidecar passes on that
+/// app's own answer.
 fn outcome(kind: Kind, status: &str) -> Outcome {
     match status {
         _ if status == "OK" || status.starts_with(['1', '2', '3']) => Outcome::Success,
@@ -87,7 +93,8 @@ pub fn read(page: &Metrics) -> Flows {
     flows
 }
 
-/// Whether requests that the API has counted for `asked` may be those of `peer`. A path may add the callee's namespace.
+/// Whether requests that the API metrics attribute to `asked` may be the same that other metrics attribute to `peer`.
+/// The API metrics may lack the name or even the kind, and may name a called app as `app.namespace`.
 fn may_be(asked: &Peer, peer: &Peer) -> bool {
     let name = if asked.kind == Kind::Call { asked.name.split('.').next().unwrap_or_default() } else { &asked.name };
     asked.kind == Kind::Api && !peer.kind.is_inbound()
@@ -100,15 +107,18 @@ fn sum(flows: &Flows, is_wanted: impl Fn(&Peer) -> bool) -> Counts {
     sum
 }
 
-/// Completes the counters of Components and callees with what the app was answered. Each request counts once.
+/// Merges the API's counts into `flows`, the counts for Components and called apps. A request that appears in both is
+/// counted only once.
 pub fn join(mut flows: Flows, api: &Flows) -> Flows {
     flows.retain(|_, counts| counts.requests > 0.0 || counts.successes + counts.failures() > 0.0);
     for (peer, counts) in &mut flows {
         let answered = sum(api, |asked| may_be(asked, peer));
-        // Calls that were under way at the first scrape have been answered since.
+        // The difference can be negative, because calls that were in flight at the first scrape have been answered
+        // since.
         let unanswered = (counts.requests - counts.successes - counts.failures()).max(0.0);
         if answered.errors > 0.0 {
-            // Otherwise they are still under way, as long polls are.
+            // The API has returned errors, so calls without an answer count as failed. Without such errors they are
+            // assumed to be still in flight, like long polls.
             counts.errors += unanswered;
         } else if answered.refusals > 0.0 && peer.kind.has_component() {
             (counts.refusals, counts.errors, counts.ambiguous) = (counts.errors, 0.0, 0.0);
@@ -120,7 +130,9 @@ pub fn join(mut flows: Flows, api: &Flows) -> Flows {
     }
     let rest = api.iter().filter(|(_, counts)| counts.requests > 0.0).filter_map(|(asked, counts)| {
         let (known, mut rest) = (sum(&flows, |peer| may_be(asked, peer)), Counts::default());
-        // Without paths, probes look like successes. A scrape may come between the two counts of one request.
+        // For a target that is already counted, add only the API's surplus of failures. The same goes for requests
+        // without a path, where probes look like successes. A surplus of one is ignored, because a scrape may fall
+        // between the two counts of one request.
         if known.requests + known.successes + known.failures() > 0.0 || asked.kind == Kind::Api {
             let more = Some(counts.failures() - known.failures()).filter(|more| *more > 1.0)?;
             rest.count(
@@ -132,7 +144,7 @@ pub fn join(mut flows: Flows, api: &Flows) -> Flows {
             rest.add(counts, 1.0);
             rest.is_of_api = true;
         }
-        // A callee may be a URL with a password.
+        // Mask the name, because the target of a call may be a URL with a password.
         Some((Peer { name: quote(&asked.name), ..asked.clone() }, rest))
     });
     for (peer, counts) in rest.collect::<Vec<_>>() {

@@ -1,28 +1,31 @@
-//! The requests of a sidecar, by what they are for and how they have ended.
+//! The request counts of a sidecar, grouped by peer and by outcome. A *peer* is the other end of a request, such as a
+//! Component, a topic or another app.
 
 use std::collections::BTreeMap;
 
 use literals::prometheus::label;
 use serde::Serialize;
 
-/// Those before `Call` lead into the app.
+/// The kind of a request. The order matters: the variants before `Call` are inbound to the app, and those from
+/// `Publish` on are outbound requests to a Component.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Kind {
-    /// Answers to another app.
+    /// A call from another app that this app serves.
     Serve,
+    /// A pub/sub message that is delivered to the app.
     Consume,
     InputBinding,
     Job,
-    /// Also the timers of actors.
+    /// A reminder or a timer of an actor.
     Reminder,
     Activity,
     Call,
     Actor,
     Workflow,
-    /// Requests to the API of jobs.
+    /// A request of the app to the jobs API, for example to schedule a job.
     Schedule,
-    /// Requests by HTTP whose path the sidecar does not record.
+    /// An HTTP request whose path the sidecar does not record, or whose API is not known here.
     Api,
     Publish,
     OutputBinding,
@@ -37,7 +40,8 @@ pub enum Kind {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub struct Peer {
     pub kind: Kind,
-    /// The other app, the Component, the actor type or the activity. Empty if the sidecar does not record it.
+    /// The name of the other app, the Component, the actor type or the activity. Empty if the sidecar does not record
+    /// it.
     pub name: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub topic: Option<String>,
@@ -46,29 +50,32 @@ pub struct Peer {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
     Success,
-    /// An answer that belongs to normal work, such as a 404 or the conflict of an ETag.
+    /// A negative answer that is part of normal operation, such as a 404 or an ETag conflict.
     Refusal,
-    /// An error that the counters do not tell from such an answer.
+    /// An error that may really be a refusal, because the metrics do not distinguish the two.
     Ambiguous,
     Error,
 }
 
 #[derive(Clone, Debug, Default)]
 pub struct Counts {
-    /// Also calls that have no answer yet.
+    /// The number of all requests, including calls that have not been answered yet.
     pub requests: f64,
     pub successes: f64,
     pub refusals: f64,
     pub errors: f64,
-    /// Those of the errors that are [`Outcome::Ambiguous`].
+    /// How many of `errors` are [`Outcome::Ambiguous`].
     pub ambiguous: f64,
-    /// Those of the successes, and of the failures, that only read a state. A full store still answers them.
+    /// How many of the successes (index 0) and of the failures (index 1) were only reads of state. They are tracked
+    /// because a full state store still answers reads.
     reads: [f64; 2],
-    /// The errors and refusals by their status, as far as that is recorded.
+    /// The number of errors and refusals for each status code, where the metrics record one.
     pub statuses: BTreeMap<String, f64>,
-    /// Only the sidecar's API has counted them, so they may not have reached their peer.
+    /// Whether only the metrics of the sidecar's API have counted these requests, so that they may never have reached
+    /// the peer.
     pub is_of_api: bool,
-    /// The requests up to each bound in milliseconds. The bits of positive numbers have the order of the numbers.
+    /// The cumulative latency histogram: the number of requests up to each bound in milliseconds. The key is the
+    /// bound's `f64::to_bits`, which for positive numbers sorts like the numbers themselves.
     buckets: BTreeMap<u64, f64>,
 }
 
@@ -83,8 +90,9 @@ impl Kind {
         self >= Self::Publish || matches!(self, Self::Consume | Self::InputBinding)
     }
 
-    /// A secret may be optional, the 404 of an HTTP binding is an error, and so is a job that does not exist. What fails
-    /// in a job, reminder or activity may be a single one that is retried.
+    /// The outcome of a failed request of this kind. It is ambiguous where failures also occur in normal operation: a
+    /// secret may be optional, and the 404 of an HTTP binding or a request for a missing job counts as an error.
+    /// Failures of jobs, reminders and activities may all be the retries of a single one.
     pub(super) fn failure(self) -> Outcome {
         use Kind::{Activity, Api, Job, OutputBinding, Reminder, Schedule, Secret};
         let is_ambiguous = matches!(self, Secret | OutputBinding | Schedule | Job | Reminder | Activity | Api);
@@ -93,11 +101,13 @@ impl Kind {
 }
 
 impl Counts {
+    /// The number of errors and refusals together.
     pub fn failures(&self) -> f64 {
         self.errors + self.refusals
     }
 
-    /// Whether all requests have failed, or all but the reads.
+    /// Whether there are errors and no other outcomes. Successful reads of state are disregarded, unless some reads
+    /// have failed too.
     pub fn only_fails(&self) -> bool {
         let [good, bad] = self.reads;
         self.errors > 0.0 && self.successes + self.refusals <= if bad > 0.0 { 0.0 } else { good }
@@ -109,7 +119,8 @@ impl Counts {
         counted.max_by(|a, b| a.1.total_cmp(b.1)).map(|(status, _)| status.as_str())
     }
 
-    /// `factor`: 1 to add, and -1 to subtract.
+    /// Adds the counts of `other`, multiplied by `factor`. Use -1 to subtract, or the reciprocal of a time to get
+    /// rates.
     pub fn add(&mut self, other: &Self, factor: f64) {
         self.requests += factor * other.requests;
         self.successes += factor * other.successes;
@@ -124,13 +135,15 @@ impl Counts {
     }
 
     pub fn add_latencies(&mut self, other: &Self, sign: f64) {
-        // Sidecars may have different bounds. Up to a bound that one lacks, it has at least those of the one below.
+        // Two sidecars may have different bucket bounds. For a bound that one histogram lacks, use the count of its
+        // next lower bound.
         let up_to = |of: &Self, bound| of.buckets.range(..=bound).next_back().map_or(0.0, |(_, count)| *count);
         let bounds = self.buckets.keys().chain(other.buckets.keys());
         self.buckets = bounds.map(|bound| (*bound, up_to(self, *bound) + sign * up_to(other, *bound))).collect();
     }
 
-    /// In milliseconds, and estimated within its bucket as Prometheus does.
+    /// The latency quantile in milliseconds, such as the p95 for `part` 0.95. It is interpolated within its bucket, as
+    /// Prometheus does. `None` if no latency was recorded.
     pub fn quantile(&self, part: f64) -> Option<f64> {
         let rank = part * self.buckets.values().next_back().filter(|all| **all > 0.0)?;
         let (mut lower, mut below) = (0.0, 0.0);
@@ -152,12 +165,13 @@ impl Counts {
         self.answer(requests, outcome, status);
     }
 
-    /// Marks requests that are counted already.
+    /// Marks requests that are already counted as reads of state.
     pub(super) fn were_reads(&mut self, requests: f64, outcome: Outcome) {
         self.reads[usize::from(outcome != Outcome::Success)] += requests;
     }
 
-    /// For requests that were counted when they were sent.
+    /// Records the outcome of requests without increasing `requests`. This is for calls, which are counted when they
+    /// are sent.
     pub(super) fn answer(&mut self, answers: f64, outcome: Outcome, status: Option<&str>) {
         match outcome {
             Outcome::Success => return self.successes += answers,
@@ -170,6 +184,7 @@ impl Counts {
         }
     }
 
+    /// Adds one series of a latency histogram, whose bucket is given by the label `le`.
     pub(super) fn time(&mut self, labels: &str, count: f64) {
         if let Some(bound) = label(labels, "le").and_then(|bound| bound.parse::<f64>().ok()) {
             *self.buckets.entry(bound.to_bits()).or_default() += count;

@@ -1,4 +1,5 @@
-//! The traffic of the apps, from two scrapes of their sidecars: for `stat`, and for the verdict.
+//! Computes the request rates, error ratios and latencies of apps from two scrapes of their sidecars' metrics. The
+//! command `stat` shows them, and the health of apps uses the underlying counts.
 
 mod api;
 mod counts;
@@ -18,10 +19,11 @@ pub use counts::{Counts, Flows, Kind, Peer};
 pub use reading::Reading;
 pub use scrape::Scrape;
 
-/// An API with so many paths has IDs in them.
+/// The number of distinct URL paths in a sidecar's metrics from which `stat` warns. So many paths suggest that they
+/// contain IDs, and that the metrics will keep growing.
 const PATHS: usize = 200;
 
-/// What a sidecar has counted in a time.
+/// What one sidecar has counted between two scrapes that were `seconds` apart.
 pub struct Interval<'a> {
     pub pod: &'a Pod,
     pub seconds: f64,
@@ -34,7 +36,7 @@ pub struct Traffic {
     pub apps: Vec<AppTraffic>,
     pub flows: Vec<Flow>,
     pub sidecars: Vec<Sidecar>,
-    /// Why a sidecar is left out, by "namespace/pod".
+    /// The sidecars whose metrics could not be read, by "namespace/pod", each with the reason.
     pub not_known: BTreeMap<String, Unseen>,
 }
 
@@ -43,12 +45,13 @@ pub struct Traffic {
 pub struct AppTraffic {
     pub namespace: String,
     pub app_id: String,
-    /// Calls, messages, events of bindings, jobs, reminders and activities.
-    /// The latency of calls is the one that the callers have measured.
+    /// The traffic into the app: calls, messages, events of bindings, jobs, reminders and activities. The latency of
+    /// calls is the one that the callers' sidecars have measured.
     pub inbound: Figures,
     pub outbound: Figures,
 }
 
+/// The traffic between one app and one peer, such as a Component, a topic or another app.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Flow {
@@ -64,7 +67,7 @@ pub struct Flow {
 #[serde(rename_all = "camelCase")]
 pub struct Figures {
     pub requests_per_second: f64,
-    /// From 0 to 1. `None` without requests.
+    /// The fraction of requests that failed, from 0 to 1. `None` if there were no requests.
     pub error_ratio: Option<f64>,
     pub p50_ms: Option<f64>,
     pub p95_ms: Option<f64>,
@@ -77,16 +80,18 @@ pub struct Sidecar {
     pub namespace: String,
     pub app_id: String,
     pub pod: String,
-    /// Resident memory, with the pages of the program, which the kernel can drop.
+    /// The sidecar's resident memory. It includes the pages of the program's own code, which the kernel can reclaim.
     pub memory_bytes: Option<f64>,
     pub memory_limit: Option<String>,
+    /// The targets whose circuit breakers are open.
     pub open_breakers: BTreeSet<String>,
     pub metrics_bytes: usize,
+    /// The number of distinct URL paths in the sidecar's metrics.
     pub paths: usize,
 }
 
 impl Figures {
-    /// `rates`: the counts for each second.
+    /// Computes the figures from counts that are already divided by the interval, and so are rates per second.
     fn of(rates: &Counts) -> Self {
         let [p50_ms, p95_ms, p99_ms] = [0.5, 0.95, 0.99].map(|part| rates.quantile(part));
         let error_ratio = (rates.requests > 0.0).then(|| (rates.errors / rates.requests).min(1.0));

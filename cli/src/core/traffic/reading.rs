@@ -1,4 +1,5 @@
-//! The counters of one sidecar, for the verdict.
+//! The request counts of one sidecar over two or more scrapes, from which the health check sees which requests fail
+//! now.
 
 use super::counts::{Flows, Kind};
 use super::scrape::Scrape;
@@ -7,13 +8,13 @@ use crate::core::facts::seen::{Seen, Unseen};
 #[derive(Clone, Debug, Default)]
 pub struct Reading {
     first: Scrape,
-    /// Since the sidecar started.
+    /// The counts since the sidecar started.
     pub total: Flows,
-    /// Between the first scrape and the last one.
+    /// The counts between the first scrape and the latest one. Empty until there is a second scrape.
     pub recent: Flows,
-    /// The time between them; 0 without a second one.
+    /// The time between the first scrape and the latest one; 0 until there is a second scrape.
     pub seconds: f64,
-    /// Why the second scrape has failed.
+    /// Why a later scrape has failed. It is set only if no later scrape had succeeded before.
     pub missed: Option<Unseen>,
 }
 
@@ -22,7 +23,7 @@ impl Reading {
         Self { total: first.flows(), first, ..Self::default() }
     }
 
-    /// `seconds`: the time since the first scrape.
+    /// Updates the reading with a later scrape, which was made `seconds` after the first one.
     pub fn again(&mut self, scrape: Seen<Scrape>, seconds: f64) {
         match scrape {
             Ok(scrape) => {
@@ -37,7 +38,8 @@ impl Reading {
         self.total.iter().any(|(peer, counts)| counts.errors > 0.0 || counts.refusals > 0.0 && peer.kind != Kind::Serve)
     }
 
-    /// Whether something that has worked has only failed since the first scrape, which may still be chance.
+    /// Whether requests to some peer have succeeded in the past, but have only failed since the first scrape. That may
+    /// still be chance, so another scrape is worthwhile.
     pub fn is_in_doubt(&self) -> bool {
         self.recent
             .iter()

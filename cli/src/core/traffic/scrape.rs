@@ -1,4 +1,5 @@
-//! The counters in a sidecar's page of metrics.
+//! Parses one scrape of a sidecar's Prometheus metrics into request counts by peer, such as a Component or another app,
+//! and subtracts an earlier scrape to get the counts of an interval.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,9 +9,11 @@ use super::api;
 use super::counts::{Counts, Flows, Kind, Outcome, Peer};
 use crate::core::facts::metrics::Metrics;
 
-/// The codes of gRPC that blame the server. A status below 100 is one of gRPC.
+/// The gRPC status codes that indicate a server error. daprd records gRPC and HTTP statuses in the same label, where a
+/// number below 100 is a gRPC code.
 const GRPC_ERRORS: [u16; 6] = [2, 4, 12, 13, 14, 15];
-/// The metrics of components, after `dapr_component_`.
+/// The names of the Component metrics without their prefix `dapr_component_`, each with the kind of request that it
+/// counts.
 const COMPONENTS: [(&str, Kind); 10] = [
     ("pubsub_ingress", Kind::Consume),
     ("input_binding", Kind::InputBinding),
@@ -23,7 +26,8 @@ const COMPONENTS: [(&str, Kind); 10] = [
     ("conversation", Kind::Conversation),
     ("crypto", Kind::Crypto),
 ];
-/// Other work of the app, with the label that names it. A bulk subscription records no Component.
+/// Further metrics that count work delivered to the app. Each has its kind, and the label that holds the peer's name,
+/// or an empty string if there is none. For example, a bulk subscription does not record its Component.
 const WORK: [(&str, Kind, &str); 5] = [
     ("dapr_component_pubsub_ingress_bulk_event_count", Kind::Consume, ""),
     ("dapr_component_job_success_count", Kind::Job, ""),
@@ -34,22 +38,24 @@ const WORK: [(&str, Kind, &str); 5] = [
 
 #[derive(Clone, Debug, Default)]
 pub struct Scrape {
-    /// As Components and callees count them.
+    /// The counts from the metrics for Components, calls between apps, and work delivered to the app.
     peers: Flows,
-    /// As the sidecar's API counts them.
+    /// The counts from the metrics of the sidecar's HTTP and gRPC API. They overlap with `peers`.
     api: Flows,
     pub open_breakers: BTreeSet<String>,
     pub memory: Option<f64>,
-    /// The size of the page.
+    /// The size of the metrics response in bytes.
     pub bytes: usize,
-    /// The different values of the label `path`.
+    /// The number of distinct values of the label `path`.
     pub paths: usize,
+    /// The start time of the process in Unix seconds, which reveals a restart between two scrapes.
     started: Option<f64>,
 }
 
-/// How an app has answered a call. A status that neither HTTP nor gRPC defines is an error, also as the label `invalid`.
+/// Classifies an app's answer to a call by the label `status`. A status that neither HTTP nor gRPC defines is an error,
+/// including the value `invalid` that newer sidecars record for it.
 fn answer(labels: &str) -> Outcome {
-    // The metric rules of a Configuration may have turned the status into its class, such as 2xx.
+    // The metric rules of a Configuration may have replaced the status with its class, such as 2xx.
     match label(labels, "status").and_then(|status| status.replace(['x', 'X'], "0").parse().ok()) {
         Some(0 | 100..400) => Outcome::Success,
         Some(status @ (1..=16 | 400..500)) if !GRPC_ERRORS.contains(&status) => Outcome::Refusal,
@@ -57,7 +63,8 @@ fn answer(labels: &str) -> Outcome {
     }
 }
 
-/// Expired messages are dropped too, and the conflict of an ETag is an error in a transaction.
+/// Classifies an operation of a Component, or work of the app, by its labels. Two failures are ambiguous for any kind:
+/// a dropped message may just have expired, and a failed transaction may be just an ETag conflict.
 fn outcome(kind: Kind, labels: &str) -> Outcome {
     match ["success", "status", "process_status"].iter().find_map(|name| label(labels, name)) {
         None | Some("true" | "success") => Outcome::Success,
@@ -99,12 +106,13 @@ impl Scrape {
         scrape
     }
 
+    /// The counts for the peer of one series. `key` is the label that holds the peer's name.
     fn of(&mut self, kind: Kind, labels: &str, key: &str) -> &mut Counts {
         let (name, topic) = (label(labels, key).unwrap_or_default().into(), label(labels, "topic").map(Into::into));
         self.peers.entry(Peer { kind, name, topic }).or_default()
     }
 
-    /// On answers, `src_app_id` is the callee.
+    /// Reads the metrics of service invocation. In the metrics for received responses, `src_app_id` is the called app.
     fn read_calls(&mut self, page: &Metrics) {
         for (labels, count) in page.series("dapr_runtime_service_invocation_req_sent_total") {
             self.of(Kind::Call, labels, "dst_app_id").requests += count;
@@ -126,7 +134,8 @@ impl Scrape {
         let timed: BTreeMap<_, _> = page.series(&timed).collect();
         for (labels, count) in page.series(&counted) {
             let status = label(labels, "status");
-            // daprd counts a delivery that is to be retried a second time, without a latency.
+            // daprd counts a delivery with the status `retry` twice, but records its latency once, so use the
+            // histogram's count.
             let count = timed.get(labels).copied().filter(|_| status == Some("retry")).unwrap_or(count);
             let (counts, outcome) = (self.of(kind, labels, "component"), outcome(kind, labels));
             counts.count(count, outcome, None);
@@ -139,7 +148,8 @@ impl Scrape {
         }
     }
 
-    /// What has happened since `before`. A sidecar that has started again counts from zero.
+    /// Subtracts the earlier scrape `before`, which leaves the counts of the interval. If the sidecar has restarted
+    /// meanwhile, its counters began again at zero, so nothing is subtracted.
     pub fn since(mut self, before: &Self) -> Self {
         let has_fallen = |(peer, old): (_, &Counts)| self.peers.get(peer).is_none_or(|new| new.requests < old.requests);
         let has_restarted = self.started.zip(before.started).is_some_and(|(new, old)| new - old > 1.0);
@@ -153,7 +163,7 @@ impl Scrape {
         self
     }
 
-    /// The peers that have had requests.
+    /// The counts of each peer that has had requests, with the API's metrics merged in.
     pub fn flows(&self) -> Flows {
         api::join(self.peers.clone(), &self.api)
     }

@@ -1,4 +1,4 @@
-//! The names and labels are those of daprd 1.16 to 1.18.
+//! Tests of reading the sidecars' metrics. The names and labels of the metrics are those of daprd 1.16 to 1.18.
 
 use super::*;
 use crate::core::facts::metrics::Metrics;

@@ -1,4 +1,4 @@
-//! The traffic as tables.
+//! Formats the output of `stat`: tables of the apps, of their traffic to each peer, and of the sidecars.
 
 use literals::quantity;
 
@@ -105,6 +105,8 @@ impl Traffic {
         blocks
     }
 
+    /// A warning with its fix if the metrics of some sidecars have so many URL paths that they probably grow without
+    /// bound.
     fn growth(&self) -> Vec<Block> {
         let growing = || self.sidecars.iter().filter(|sidecar| sidecar.grows_with_paths());
         let Some(largest) = growing().max_by_key(|sidecar| sidecar.paths) else { return Vec::new() };

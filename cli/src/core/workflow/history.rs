@@ -1,4 +1,5 @@
-//! The history of a workflow as steps, each with its beginning and its end.
+//! Converts the history events of a workflow instance into steps. A step pairs the event that began something, such as
+//! an activity or a timer, with the event that ended it.
 
 use std::collections::HashMap;
 
@@ -16,8 +17,9 @@ pub enum Kind {
     Activity,
     Child,
     Timer,
-    /// The wait for an event.
+    /// A wait for an external event.
     Wait,
+    /// An external event that has arrived, or a request to terminate.
     Event,
     Suspension,
     Stall,
@@ -29,19 +31,19 @@ pub enum Kind {
 pub struct Step {
     pub kind: Kind,
     pub name: String,
-    /// The app that runs it, if the workflow names one.
+    /// The app that runs the step, if the workflow names one explicitly.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub app_id: Option<String>,
-    /// The instance of a child.
+    /// For a child workflow, its instance ID.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub instance: Option<String>,
     pub began: Option<Timestamp>,
-    /// `None` while it is open.
+    /// When the step ended. `None` while it is still open.
     pub ended: Option<Timestamp>,
-    /// Of a timer, and of a wait with a limit.
+    /// When a timer fires, or when a wait for an event times out.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub due: Option<Timestamp>,
-    /// Whether it is known to be the timer before another attempt.
+    /// Whether the step is known to be the backoff timer before a retry.
     #[serde(skip)]
     pub is_retry: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -52,7 +54,8 @@ pub struct Step {
     pub output: Option<String>,
 }
 
-/// `None` for what SDKs write instead of no time: zero, and the end of the year 9999.
+/// Converts a protobuf timestamp. Returns `None` for the placeholders that SDKs write for "no time": zero, and the end
+/// of the year 9999.
 pub fn time(time: Option<prost_types::Timestamp>) -> Option<Timestamp> {
     time.filter(|time| time.seconds > 0).and_then(|time| Timestamp::new(time.seconds, time.nanos).ok())
 }
@@ -65,7 +68,7 @@ pub fn error(failure: Option<&Failure>) -> String {
 #[derive(Default)]
 struct Reader {
     steps: Vec<Step>,
-    /// The positions of the steps, by the ID of the event that began them.
+    /// The index in `steps` of each step that has a duration, by the ID of the event that began it.
     positions: HashMap<i32, usize>,
 }
 
@@ -83,6 +86,7 @@ impl Reader {
         self.steps.last_mut().expect("it was just added")
     }
 
+    /// Ends the step that was begun by the event with the ID `of`, and records its output or error.
     fn end(&mut self, of: i32, event: &Event, (output, error): (Option<String>, Option<String>)) {
         let step = self.positions.get(&of).and_then(|at| self.steps.get_mut(*at));
         if let Some(step) = step.filter(|step| step.ended.is_none()) {
@@ -90,7 +94,7 @@ impl Reader {
         }
     }
 
-    /// Ends the first open step that matches.
+    /// Ends the first open step for which `is_it` holds, at the time of `event`.
     fn end_first(&mut self, event: &Event, is_it: impl Fn(&Step) -> bool) {
         if let Some(step) = self.steps.iter_mut().find(|step| step.ended.is_none() && is_it(step)) {
             step.ended = time(event.time);
@@ -119,7 +123,8 @@ impl Reader {
             }
             What::TimerFired(fired) => self.end(fired.of, event, (None, None)),
             What::Raised(raised) => {
-                // The timer of a wait stays in the history. Older SDKs give it the event's name.
+                // The history has no event that cancels the timer of a wait, so the arriving event ends the timer with
+                // its name. Older SDKs record the wait as a plain timer that is named after the event.
                 let is_timer = |step: &Step| matches!(step.kind, Kind::Wait | Kind::Timer);
                 self.end_first(event, |step| is_timer(step) && step.name.to_lowercase() == raised.name.to_lowercase());
                 self.begin(Kind::Event, raised.name, event).input = raised.input;
@@ -140,7 +145,7 @@ impl Reader {
     }
 }
 
-/// With the payloads.
+/// Converts a history into steps, in the order in which they began. The steps include their inputs and outputs.
 pub fn steps(events: Vec<Event>) -> Vec<Step> {
     let mut reader = Reader::default();
     for mut event in events {

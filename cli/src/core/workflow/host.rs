@@ -1,4 +1,8 @@
-//! What is known about an app's workflows without its store: its workers, its limits, and the scheduler's reminders.
+//! What is known about an app's workflows without reading its state store: its workers, its concurrency limits, and its
+//! reminders in the scheduler.
+//!
+//! A *worker* is the part of an app that connects to its sidecar to run workflow code. A *turn* is one run of an
+//! instance's code, which a reminder triggers.
 
 use std::collections::BTreeMap;
 
@@ -8,41 +12,43 @@ use crate::core::facts::sidecar::Sidecar;
 use crate::core::jobs::Job;
 use crate::core::output::words::{items, text};
 
-/// By namespace and app ID.
+/// The workflow facts of all apps, by namespace and app ID.
 #[derive(Debug, Default)]
 pub struct Hosts(BTreeMap<(String, String), Host>);
 
+/// The workflow facts of one app.
 #[derive(Debug, Default)]
 pub struct Host {
     pub namespace: String,
     pub app_id: String,
-    /// The pods whose sidecar runs. Those with a worker come first.
+    /// The names of the pods whose sidecar is running. Pods with a worker come first.
     pub pods: Vec<String>,
-    /// The sidecar of the first of them.
+    /// The sidecar of the first pod in `pods`. `None` if no sidecar is running.
     pub gateway: Option<Gateway>,
-    /// Those that report a worker.
+    /// The number of sidecars that report a connected worker.
     pub workers: usize,
-    /// Whether a running sidecar has not reported.
+    /// Whether the metadata of some running sidecar could not be read, so that `workers` may be too low.
     pub is_silent: bool,
-    /// The field `spec.workflow` of its Configuration.
+    /// The field `spec.workflow` of the app's Configuration, which has the concurrency limits.
     limits: Value,
-    /// The reminders that run a turn or a timer, by instance.
+    /// The reminders that trigger a turn or fire a timer, by instance ID.
     pub turns: BTreeMap<String, Vec<Job>>,
-    /// The reminders that run an activity here, by instance. The instance may be another app's.
+    /// The reminders that run an activity in this app, by instance ID. The instance itself may belong to another app.
     pub activities: BTreeMap<String, Vec<Job>>,
 }
 
-/// A sidecar through which a user can steer the workflows of its app.
+/// A sidecar through which a user can control the app's workflows, for example to suspend or terminate one.
 #[derive(Clone, Debug)]
 pub struct Gateway {
     pub pod: String,
-    /// The `dapr` CLI does not find a native sidecar.
+    /// Whether it is a native sidecar (an init container), which the `dapr` CLI does not find.
     pub is_native: bool,
-    /// The name and the key of the Secret with its API token, which the `dapr` CLI does not read.
+    /// The name and the key of the Secret with the sidecar's API token, if it requires one. The `dapr` CLI does not
+    /// read that Secret.
     pub token: Option<(String, String)>,
 }
 
-/// The ID of an activity's actor is that of the instance, then `::TASK::GENERATION`.
+/// Extracts the instance ID from the actor ID of an activity, which has the form `INSTANCE::TASK::GENERATION`.
 fn instance_of(activity: &str) -> &str {
     let without_number =
         |id| str::rsplit_once(id, "::").filter(|(_, end)| end.parse::<u64>().is_ok()).map_or(id, |(rest, _)| rest);
@@ -86,7 +92,7 @@ impl Hosts {
         hosts
     }
 
-    /// Adds an app of which nothing is known, unless it is there.
+    /// Returns the entry of an app, and creates an empty one if there is none.
     pub fn entry(&mut self, namespace: &str, app_id: &str) -> &mut Host {
         let new = || Host { namespace: namespace.into(), app_id: app_id.into(), ..Host::default() };
         self.0.entry((namespace.into(), app_id.into())).or_insert_with(new)
@@ -106,23 +112,24 @@ impl Host {
         self.workers > 0 || !self.turns.is_empty() || !self.activities.is_empty()
     }
 
-    /// Whether it certainly has none.
+    /// Whether the app certainly has no worker: none is reported, and every running sidecar has answered.
     pub fn lacks_worker(&self) -> bool {
         self.workers == 0 && !self.is_silent
     }
 
-    /// The instances for which the scheduler has work.
+    /// The IDs of the instances that have a reminder for a turn, a timer or an activity in this app.
     pub fn unfinished(&self) -> impl Iterator<Item = &String> {
         self.turns.keys().chain(self.activities.keys().filter(|id| !self.turns.contains_key(*id)))
     }
 
-    /// The most that a turn or an activity of the instance has failed.
+    /// The highest number of failed attempts among the instance's reminders.
     pub fn failed_attempts(&self, id: &str) -> u32 {
         let work = self.turns.get(id).into_iter().chain(self.activities.get(id)).flatten();
         work.map(|job| job.failed_attempts).max().unwrap_or_default()
     }
 
-    /// The field of a limit that the waiting activities exceed, with its value.
+    /// Finds a concurrency limit for this activity that is lower than the number of all the app's pending activities.
+    /// Returns the Configuration field of that limit, and its value.
     pub fn exceeded_limit(&self, activity: &str) -> Option<(String, u64)> {
         let waiting = self.activities.values().map(Vec::len).sum::<usize>() as u64;
         let named = items(&self.limits["activityConcurrencyLimits"]).iter().find(|limit| limit["name"] == activity);

@@ -1,4 +1,4 @@
-//! One instance of a workflow, and why it stands still.
+//! One instance of a workflow, with the explanation of what it is waiting for.
 
 use jiff::Timestamp;
 use serde::Serialize;
@@ -8,12 +8,13 @@ use super::host::{Gateway, Host};
 use super::status::Status;
 use super::{history, wire};
 
+/// Why an instance is not making progress at the moment.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Standstill {
-    /// Such as `NoWorker`. It stays the same in later releases.
+    /// An identifier such as `NoWorker`. It is stable across releases.
     pub reason: &'static str,
-    /// Whether something is wrong. Otherwise the workflow waits as its code says.
+    /// Whether a fault keeps the instance from continuing. Otherwise it is waiting normally, for example for a timer.
     pub is_stuck: bool,
     pub message: String,
     pub fix: Option<String>,
@@ -29,14 +30,14 @@ pub struct Instance {
     pub status: Status,
     pub created: Option<Timestamp>,
     pub updated: Option<Timestamp>,
-    /// Of a workflow that has failed.
+    /// The error message, if the workflow has failed.
     pub error: Option<String>,
-    /// `None` if it has ended, unless it cannot tell its parent.
+    /// What the instance is waiting for. `None` if it has ended, unless it keeps failing to notify its parent of that.
     pub standstill: Option<Standstill>,
-    /// `None` if it was not read.
+    /// The steps so far. `None` if the history was not read or not kept.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub history: Option<Vec<Step>>,
-    /// The app and the ID of each child for which it waits.
+    /// The app ID and the instance ID of each child workflow for which this instance is waiting.
     #[serde(skip)]
     pub children: Vec<(String, String)>,
     #[serde(skip)]
@@ -44,7 +45,8 @@ pub struct Instance {
 }
 
 impl Instance {
-    /// `state`: `None` if only the scheduler knows it.
+    /// Creates the instance from the state that the sidecar reported. `state` is `None` if the instance is known only
+    /// from its reminders in the scheduler.
     pub fn new(host: &Host, id: &str, state: Option<wire::State>) -> Self {
         let status = state.as_ref().map_or(Status::Unfinished, |state| Status::of(state.status));
         let state = state.unwrap_or_default();

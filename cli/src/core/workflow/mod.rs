@@ -1,4 +1,6 @@
-//! `workflows` and `describe workflow`: the instances that an app's store and the scheduler know, and why one stands still.
+//! The results of `workflows` and `describe workflow`: the workflow instances that the apps' state stores and the
+//! scheduler know, and what each unfinished one is waiting for. An instance is *stuck* if a fault keeps it from
+//! continuing.
 
 pub mod history;
 mod host;
@@ -21,25 +23,27 @@ pub use host::{Host, Hosts};
 pub use instance::Instance;
 pub use status::Status;
 
-/// Generations of children whose causes count, and the children of each that are read only for that.
+/// How many levels of child workflows are followed to find out whether a parent waits for a stuck child.
 pub const GENERATIONS: usize = 3;
+/// Max number of additional child instances that are read per level for that purpose.
 const CHILDREN: usize = 20;
 
 #[derive(Clone, Debug, Default, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Workflows {
     pub read_at: Timestamp,
-    /// Those that are stuck come first, then the other unfinished ones, and in each group the newest.
+    /// The instances. After `sort`, the stuck ones come first, then the other unfinished ones, the failed ones and the
+    /// rest, with the newest first in each group.
     #[serde(rename = "workflows")]
     pub instances: Vec<Instance>,
-    /// What could not be read, in sentences.
+    /// Sentences about what could not be read.
     pub not_known: Vec<String>,
 }
 
-/// Which instances to show. An instance whose name or age is not known passes no filter for it.
+/// Selects which instances to show. An instance whose name or age is not known does not pass a filter on that property.
 #[derive(Clone, Debug, Default)]
 pub struct Filter {
-    /// Empty for all.
+    /// The statuses to show; empty for all.
     pub statuses: Vec<Status>,
     pub name: Option<String>,
     pub older_than: SignedDuration,
@@ -47,7 +51,8 @@ pub struct Filter {
 }
 
 impl Filter {
-    /// Without `is_stuck`, which needs the history.
+    /// Whether the instance passes all filters except `is_stuck`, which can be applied only after its history has been
+    /// read.
     pub fn may_accept(&self, instance: &Instance, now: Timestamp) -> bool {
         let is_old = instance.created.is_some_and(|created| now.duration_since(created) >= self.older_than);
         (self.statuses.is_empty() || self.statuses.contains(&instance.status))
@@ -57,7 +62,8 @@ impl Filter {
 }
 
 impl Workflows {
-    /// The namespace, the app and the ID of the children that were not read.
+    /// The child workflows that have not been read yet, and for which a parent that is not itself stuck is waiting.
+    /// Each is given as namespace, app ID and instance ID, and there are at most `CHILDREN`.
     pub fn unread_children(&self) -> Vec<[String; 3]> {
         let is_read = |key: &[String; 3]| {
             self.instances.iter().any(|one| [&one.namespace, &one.app_id, &one.id] == key.each_ref())
@@ -69,7 +75,8 @@ impl Workflows {
         children.filter(|key| !is_read(key)).take(CHILDREN).collect()
     }
 
-    /// Gives each parent the cause of a child that is stuck.
+    /// Marks each parent that waits for a stuck child as stuck too, with the child's cause, through `GENERATIONS`
+    /// levels.
     pub fn blame_children(&mut self) {
         for _ in 0..GENERATIONS {
             let stuck = self.instances.iter().filter(|one| one.is_stuck());

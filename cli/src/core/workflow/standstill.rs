@@ -1,4 +1,6 @@
-//! What an unfinished workflow waits for.
+//! Explains what an unfinished workflow instance is waiting for, and decides whether it is stuck on a fault or waiting
+//! normally. The evidence is its history, its reminders in the scheduler, and its sidecars' logs. A *turn* is one run
+//! of the workflow's code.
 
 use std::collections::BTreeMap;
 
@@ -13,16 +15,18 @@ use crate::core::facts::log::Log;
 use crate::core::jobs::{JANITOR, Job};
 use crate::core::output::words::{count, span, when};
 
-/// Fewer failures in a row may be an accident.
+/// The min number of consecutive failures before an instance counts as stuck. Fewer may be chance.
 const FAILURES: usize = 3;
-/// So may failures for a shorter time: daprd 1.19 retries within 50 ms.
+/// How long failures must have lasted before an instance counts as stuck. Their number alone is not enough, because
+/// daprd 1.19 retries within 50 ms.
 const GRACE_PERIOD: SignedDuration = SignedDuration::from_secs(30);
 
+/// The evidence about one instance.
 struct Case<'a> {
     instance: &'a Instance,
     host: &'a Host,
     hosts: &'a Hosts,
-    /// Those of the app's sidecars.
+    /// The logs of the app's sidecars.
     logs: &'a [Log],
     now: Timestamp,
 }
@@ -52,7 +56,7 @@ impl Instance {
         };
     }
 
-    /// Users know the ID of the parent, so it gets the cause of a child that is stuck.
+    /// Gives this instance the cause of its stuck child, because users know the parent's ID and will look there.
     pub fn wait_for(&mut self, child: &str, cause: &Standstill) {
         let message = format!("its child {child} is stuck: {}", cause.message);
         self.standstill = Some(Standstill { reason: "Child", message, ..cause.clone() });
@@ -84,7 +88,8 @@ impl<'a> Case<'a> {
         job.failed_attempts as usize >= FAILURES && self.has_lasted(since)
     }
 
-    /// daprd 1.19 saves the end of a child first, and then tells its parent.
+    /// The cause if a finished child workflow keeps failing to notify its parent. daprd 1.19 saves the child's end
+    /// first, and notifies the parent afterwards through a reminder.
     fn unheard(&self) -> Option<Standstill> {
         let job = self.turns().iter().find(|job| job.name.starts_with("parent-notify") && self.keeps_failing(job))?;
         let message = format!("it has ended, but has failed {} times to tell its parent", job.failed_attempts);
@@ -95,18 +100,22 @@ impl<'a> Case<'a> {
         self.instance.history.as_deref().unwrap_or_default()
     }
 
+    /// The steps of this kind that have begun but not ended.
     fn open(&self, kind: Kind) -> impl Iterator<Item = &'a Step> {
         self.steps().iter().filter(move |step| step.kind == kind && step.ended.is_none())
     }
 
+    /// The instance's reminders that trigger a turn or fire a timer.
     fn turns(&self) -> &'a [Job] {
         self.host.turns.get(&self.instance.id).map_or(&[], Vec::as_slice)
     }
 
+    /// How long a step has been open, as a suffix for a message, such as " for 3m".
     fn lasted(&self, step: &Step) -> String {
         step.began.map(|began| format!(" for {}", span(self.now.duration_since(began)))).unwrap_or_default()
     }
 
+    /// The cause if the instance is suspended or stalled.
     fn halted(&self) -> Option<Standstill> {
         match self.instance.status {
             Status::Suspended => {
@@ -123,7 +132,8 @@ impl<'a> Case<'a> {
         }
     }
 
-    /// `what`: the one that needs the app.
+    /// The cause if the app `app_id` has no workflow worker to run code. `what` is the subject of the message, such as
+    /// "its next step".
     fn no_worker(&self, app_id: &str, reason: &'static str, what: &str) -> Option<Standstill> {
         let host = self.hosts.get(&self.host.namespace, app_id);
         let (why, fix) = match host {
@@ -139,7 +149,8 @@ impl<'a> Case<'a> {
         ))
     }
 
-    /// A turn that cannot hand out its activities is not saved, so only the log names the app that it needs.
+    /// The cause if the instance's next turn keeps failing. A turn that cannot dispatch its activities is not saved in
+    /// the history, so only the sidecar's log names the app that it could not reach.
     fn failing_turn(&self) -> Option<Standstill> {
         let attempts = self.turns().iter().map(|job| job.failed_attempts as usize).max().filter(|most| *most >= 1)?;
         let mark = format!("Workflow actor '{}': execution", self.instance.id);
@@ -156,8 +167,8 @@ impl<'a> Case<'a> {
             .then(|| stuck("TurnFails", message, "the logs of the app and its sidecar tell more"))
     }
 
-    /// For each activity or child whose last attempt has failed, its failures in a row. The most come first, and of each
-    /// the last one.
+    /// For each activity or child workflow whose last attempt has failed, its consecutive failed attempts, newest
+    /// first. The longest list comes first.
     fn failures(&self) -> Vec<Vec<&'a Step>> {
         let mut by_name = BTreeMap::<_, Vec<_>>::new();
         let calls = self.steps().iter().rev().filter(|step| matches!(step.kind, Kind::Activity | Kind::Child));
@@ -169,13 +180,15 @@ impl<'a> Case<'a> {
         all
     }
 
-    /// The timer of a retry policy, which begins with the failure.
+    /// The open backoff timer of a retry policy for this failed step. Such a timer starts with the failure, so it is
+    /// attributed only to the instance's most recent failure.
     fn retry_after(&self, failed: &Step) -> Option<&'a Step> {
         let last = self.steps().iter().filter(|step| step.error.is_some()).map(|step| step.ended).max()?;
         self.open(Kind::Timer).find(|timer| timer.is_retry && failed.ended == last)
     }
 
-    /// By a policy or by a loop. A workflow that pauses much longer than between its attempts has gone on.
+    /// Whether the workflow is still retrying these failed attempts, by a retry policy or in a loop. If it now pauses
+    /// at least three times as long as it ever did between attempts, it is assumed to have moved on.
     fn is_retried(&self, failed: &[&Step]) -> bool {
         let pauses = failed.windows(2).filter_map(|pair| Some(pair[0].began?.duration_since(pair[1].ended?)));
         let timers =
@@ -196,6 +209,7 @@ impl<'a> Case<'a> {
         }
     }
 
+    /// The cause if the instance waits for an activity or a child workflow.
     fn open_call(&self) -> Option<Standstill> {
         let open = || self.open(Kind::Activity).chain(self.open(Kind::Child));
         let unreachable =
@@ -231,12 +245,14 @@ impl<'a> Case<'a> {
             return Some(waiting("Event", message, self.instance.command(Action::Raise(&wait.name))));
         }
         let timer = self.open(Kind::Timer).min_by_key(|timer| timer.due)?;
-        // Older SDKs record the wait for an event as a timer with its name.
+        // Older SDKs record a wait for an event as a timer that is named after the event, so a named timer may be
+        // either.
         let or = if timer.name.is_empty() { String::new() } else { format!(", or for an event {}", timer.name) };
         Some(waiting("Timer", format!("it waits for a timer that is due {}{or}", when(timer.due?, self.now)), None))
     }
 
-    /// If the history is not known, or has no open step.
+    /// Explains the wait from the scheduler's reminders. This is the fallback if the history was not read, or has no
+    /// open step.
     fn by_reminders(&self) -> Standstill {
         let next = self
             .turns()

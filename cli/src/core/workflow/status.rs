@@ -1,4 +1,5 @@
-//! The status of a workflow instance.
+//! The status of a workflow instance, as daprd reports it. The one addition is `Unfinished`, for an instance whose
+//! status could not be read, but which has pending reminders in the scheduler.
 
 use clap::ValueEnum;
 use serde::Serialize;
@@ -20,7 +21,8 @@ pub enum Status {
 }
 
 impl Status {
-    /// In the order of their numbers in the protocol.
+    /// Converts the status number of the workflow protocol. The variants are declared in the order of those numbers,
+    /// and an unknown number becomes `Unfinished`.
     pub fn of(number: i32) -> Self {
         usize::try_from(number).ok().and_then(|at| Self::value_variants().get(at)).copied().unwrap_or(Self::Unfinished)
     }

@@ -1,12 +1,15 @@
-//! The shell commands with which a user steers a workflow (docs/workflows.md#steering-a-workflow).
+//! Builds the shell commands that the plugin suggests for controlling a workflow, for example to suspend it or to raise
+//! an event (docs/workflows.md#steering-a-workflow). The plugin only prints them, and never runs them.
 
 use super::host::Gateway;
 use super::instance::Instance;
 
-/// Runs the following words as a command, after printing its process id.
+/// A shell prefix that prints its process ID, and then runs the following words as a command with that same ID. It is
+/// put before `kubectl port-forward`.
 const WITH_PID: &str = r#"sh -c 'echo $$; exec "$@"' -"#;
-/// Reads that id and the address from kubectl's `Forwarding from ADDRESS -> 3500`, and ends kubectl afterwards. With a
-/// fixed port, curl could reach an earlier forward, and so the sidecar of another app.
+/// The shell code on the other side of the pipe. It reads that process ID, arranges to kill kubectl at the end, and
+/// reads the local address from kubectl's line `Forwarding from ADDRESS -> 3500`. The local port is not fixed, because
+/// curl could then reach an earlier port forward, and so the sidecar of another app.
 const ONCE_FORWARDED: &str = r#"read -r pid; trap 'kill "$pid"' EXIT; read -r _ _ address _ &&"#;
 
 #[derive(Clone, Copy, Debug)]
@@ -16,17 +19,17 @@ pub enum Action<'a> {
     Terminate,
     Rerun,
     Purge,
-    /// With the name of the event.
+    /// Raises the external event with this name.
     Raise(&'a str),
 }
 
-/// A word for a shell.
+/// Quotes text as a single word for a POSIX shell, if it needs quotes.
 pub fn word(text: &str) -> String {
     let is_plain = !text.is_empty() && text.bytes().all(|c| c.is_ascii_alphanumeric() || b"-_./:".contains(&c));
     if is_plain { text.into() } else { format!("'{}'", text.replace('\'', r"'\''")) }
 }
 
-/// A segment of a URL's path, which needs no quotes in a shell.
+/// Percent-encodes text as one segment of a URL path. The result needs no quoting in a shell.
 fn segment(text: &str) -> String {
     let encoded = |byte: u8| match byte {
         b'0'..=b'9' | b'A'..=b'Z' | b'a'..=b'z' | b'-' | b'_' => char::from(byte).to_string(),
@@ -36,8 +39,9 @@ fn segment(text: &str) -> String {
 }
 
 impl Instance {
-    /// The command of the `dapr` CLI where that works, or else a call of the sidecar. `None` if the app has no running
-    /// sidecar, or if neither can do it.
+    /// The shell command for an action on this instance. It uses the `dapr` CLI where that works, and otherwise calls
+    /// the sidecar's HTTP API with curl. `None` if the app has no running sidecar, or if neither way supports the
+    /// action.
     pub fn command(&self, action: Action<'_>) -> Option<String> {
         let gateway = self.gateway.as_ref()?;
         let by_cli = self.cli_command(action).filter(|_| !gateway.is_native && gateway.token.is_none());
@@ -51,7 +55,7 @@ impl Instance {
             Action::Terminate => ("terminate", self.id.clone()),
             Action::Rerun => ("rerun", self.id.clone()),
             Action::Purge => ("purge", self.id.clone()),
-            // The CLI splits its argument at every slash.
+            // The CLI splits its argument `ID/EVENT` at every slash, so neither part may contain one.
             Action::Raise(event) if self.id.contains('/') || event.contains('/') => return None,
             Action::Raise(event) => ("raise-event", format!("{}/{event}", self.id)),
         };

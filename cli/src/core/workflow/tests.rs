@@ -1,4 +1,5 @@
-//! Why an instance of the app `cart` stands still. `e2e/tests/plugin/compat_stuck_workflows.rs` reads real histories.
+//! Tests of the explanations for waiting and stuck workflows, with made-up instances of the app `cart`.
+//! `e2e/tests/plugin/compat_stuck_workflows.rs` tests them with real histories.
 
 use serde_json::{Value, json};
 

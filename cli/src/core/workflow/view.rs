@@ -1,4 +1,4 @@
-//! Workflows as tables.
+//! Formats the list of workflow instances, and the details of a single instance, for the terminal and the web pages.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use super::{Step, Workflows};
 use crate::core::output::view::{Block, Cell, Tone};
 use crate::core::output::words::{span, when};
 
-/// The last steps that a table shows.
+/// Max number of history steps that are shown. Earlier steps appear only in the JSON and YAML output.
 const STEPS: usize = 200;
 
 impl Status {
@@ -33,7 +33,7 @@ impl Status {
 }
 
 impl Step {
-    /// "the activity charge".
+    /// A phrase that names the step in a sentence, such as "the activity charge".
     pub fn title(&self) -> String {
         let kind = match self.kind {
             Kind::Start => "the start of",
@@ -95,7 +95,7 @@ impl Instance {
         ]
     }
 
-    /// The steps that are shown.
+    /// The most recent steps of the history, up to the display limit `STEPS`.
     pub fn last_steps(&self) -> &[Step] {
         let steps = self.history.as_deref().unwrap_or_default();
         &steps[steps.len().saturating_sub(STEPS)..]
@@ -169,7 +169,7 @@ impl Workflows {
         [vec![Block::table(columns, rows, none)], self.gaps_view()].concat()
     }
 
-    /// "2 completed; 1 running, stuck".
+    /// A line with the number of instances in each status, such as "2 completed; 1 running, stuck".
     pub fn counts_view(&self) -> Vec<Block> {
         let mut counts = BTreeMap::<_, usize>::new();
         self.instances.iter().for_each(|one| *counts.entry(one.status().text).or_default() += 1);
@@ -177,7 +177,7 @@ impl Workflows {
         Vec::from_iter((!parts.is_empty()).then(|| Block::Note(parts.join("; ").into())))
     }
 
-    /// Without the fixes.
+    /// The default table of instances, which lacks the column with the fixes.
     pub fn view(&self) -> Vec<Block> {
         self.table(&Self::COLUMNS[..7])
     }

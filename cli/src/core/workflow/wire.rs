@@ -1,6 +1,8 @@
-//! The fields that the plugin reads of daprd's gRPC service `TaskHubSidecarService`.
+//! Protobuf messages of daprd's workflow gRPC service `TaskHubSidecarService`, reduced to the fields that the plugin
+//! uses.
 //!
-//! It has no `GetWorkItems` on purpose: whoever calls that becomes a worker of the app.
+//! The messages for `GetWorkItems` are left out on purpose: a client that calls it becomes a workflow worker of the
+//! app.
 
 use prost::{Message, Oneof};
 use prost_types::Timestamp;
@@ -19,12 +21,12 @@ pub struct ListResponse {
     pub continuation: String,
 }
 
-/// For the state, and for the history.
+/// The request of both `GetInstance` and `GetInstanceHistory`.
 #[derive(Clone, Message)]
 pub struct InstanceRequest {
     #[prost(string, tag = "1")]
     pub id: String,
-    /// The state has its failure only with the payloads.
+    /// Whether to include inputs and outputs. daprd returns the failure details of a state only if this is set.
     #[prost(bool, tag = "2")]
     pub with_payloads: bool,
 }
@@ -66,7 +68,7 @@ pub struct HistoryResponse {
 
 #[derive(Clone, Message)]
 pub struct Event {
-    /// Results refer to it.
+    /// The ID by which later events refer to this one, in their field `of`.
     #[prost(int32, tag = "1")]
     pub id: i32,
     #[prost(message, optional, tag = "2")]
@@ -167,12 +169,13 @@ pub struct Timer {
     pub fires: Option<Timestamp>,
     #[prost(string, optional, tag = "2")]
     pub name: Option<String>,
-    /// If it limits the wait for an event. Only the SDKs for 1.18 and later tell.
+    /// Set if the timer is the timeout of a wait for this external event. Only the SDKs for Dapr 1.18 and later set it.
     #[prost(message, optional, tag = "5")]
     pub event: Option<Raised>,
-    /// The same SDKs tell if it is the pause before another attempt at an activity, or at a child.
+    /// Set if the timer is the backoff before the retry of an activity. Only the SDKs for Dapr 1.18 and later set it.
     #[prost(message, optional, tag = "6")]
     pub activity_retry: Option<()>,
+    /// Like `activity_retry`, for the retry of a child workflow.
     #[prost(message, optional, tag = "7")]
     pub child_retry: Option<()>,
 }

@@ -1,4 +1,5 @@
-//! Rendered manifests, generated budgets and hidden warnings. `e2e/tests/installation/compat_gitops.rs` has them from the chart.
+//! Tests of the rows about rendered manifests, generated disruption budgets and the chart's warnings.
+//! `e2e/tests/installation/compat_gitops.rs` tests them with the real chart.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! The page about certificates.
+//! The content of the web page "Certificates".
 
 use jiff::Timestamp;
 
@@ -7,7 +7,7 @@ use crate::core::facts::pod::Pod;
 use crate::core::facts::seen::{Seen, Unseen};
 use crate::core::output::view::{Block, Cell};
 
-/// The authorities, and the sidecars that lack one of the roots.
+/// Builds three tables: the published roots, the issuer's chain, and the sidecars that lack a published root.
 pub fn view(
     anchors: &Seen<Vec<Certificate>>,
     chain: &Seen<Vec<Certificate>>,
