@@ -1,5 +1,5 @@
-//! Decisions about the replicas: which of them sidecars get, whose clock counts, who places actors, and when a store is
-//! repaired, cleaned up or raised to a new format.
+//! Decisions about the cluster of scheduler replicas: which replicas are announced to sidecars, whose clock is trusted,
+//! whether the scheduler places actors, and when a store is repaired, cleaned up or raised to a new format.
 
 pub(crate) mod authority;
 pub(crate) mod clock_skew;

@@ -1,4 +1,4 @@
-//! Which job is delivered when and on which stream, and what became of it. Start reading at `dispatcher`.
+//! Decides which job is delivered when and on which stream, and tracks the results. Start reading at `dispatcher`.
 
 pub mod arrivals;
 pub mod delivery_tracker;

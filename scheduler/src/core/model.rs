@@ -1,4 +1,4 @@
-//! What a job is: the request for it, its key, and the plan of its ticks and retries. Start reading at `job`.
+//! The data model of a job: the request for it, its key, and the plan of its ticks and retries. Start reading at `job`.
 
 pub mod job;
 pub mod key;

@@ -16,13 +16,13 @@ pub fn spec(size: usize) -> Spec {
     Spec { key, target, concurrency_key: None, plan, content: vec![0; size].into(), upload: None }
 }
 
-/// The record that stores it.
+/// The `Put` record that stores the job from `spec`.
 pub fn put(size: usize, existing: Existing) -> JobRecord {
     let Job { spec, progress, .. } = Arc::unwrap_or_clone(job(size));
     JobRecord::Put { spec, progress: Some(progress), existing, request: None }
 }
 
-/// The job after it was stored.
+/// The job from `spec` as it is once stored, with version 1.
 pub fn job(size: usize) -> Arc<Job> {
     let spec = spec(size);
     let progress = spec.plan.progress(Counter::default(), Timestamp::UNIX_EPOCH).expect("it has no schedule");

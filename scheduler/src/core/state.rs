@@ -1,4 +1,5 @@
-//! The replicated state: all jobs, how they are encoded as rows, and how they are read. Start reading at `jobs`.
+//! The replicated state: all jobs, how they are encoded as key-value rows, and how they are read. Start reading at
+//! `jobs`.
 
 pub mod encoding;
 pub(crate) mod idempotency;

@@ -1,7 +1,12 @@
-//! Who places actors: the scheduler or a placement service (docs/adr/0006-placement-in-the-scheduler.md).
+//! Decides who places actors: the scheduler or a separate placement service
+//! (docs/adr/0006-placement-in-the-scheduler.md).
 //!
-//! Each replica looks for a placement service itself, and serves only while it finds none. The leader collects these
-//! offers in the list of replicas, from which sidecars of 1.19 learn where to go.
+//! Each replica looks for a placement service itself, and places actors only while it finds none. The result is the
+//! replica's *offer*. The leader collects all offers in the list of replicas, from which sidecars of Dapr 1.19 learn
+//! where to report their actor types.
+//!
+//! There are two protocols, named after their hashing: *ring* is that of the placement service, and *rendezvous* is the
+//! scheduler's own, which only sidecars from 1.19 on speak.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -9,51 +14,57 @@ use std::time::Duration;
 
 use actor_placement::hub::Gate;
 
-/// A placement service counts as gone after it was missing for so long. Its sidecars have ended their turns by then, and
-/// a pod that is only replaced is back.
+/// How long a placement service must be missing before it counts as gone. By then its sidecars have finished their
+/// running actor calls, and a pod that is merely being replaced is back.
 pub const GONE_AFTER: Duration = Duration::from_secs(2);
 
+/// Whether a replica is willing to place actors, and if not, why.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum OfferState {
-    /// The replica has no `--placement-enabled`.
+    /// The replica runs without `--placement-enabled`.
     #[default]
     Off,
-    /// It does not know yet whether a placement service runs.
+    /// The replica does not know yet whether a placement service runs.
     Waiting,
+    /// The replica has found no placement service, and places actors.
     Serving,
-    /// A placement service runs.
+    /// A placement service runs, so the replica leaves the actors to it.
     Yielded,
 }
 
-/// Whether a replica places actors.
+/// What a replica tells the leader about its ability to place actors.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Offer {
     pub state: OfferState,
-    /// An address that leads to any replica, and never changes.
+    /// The value of `--placement-leader-address`: a stable address that leads to any replica, such as that of a
+    /// Service.
     pub address: Option<Arc<str>>,
 }
 
-/// What the leader tells all replicas for their sidecars.
+/// The list of replicas, as the leader distributes it. Each replica derives the `WatchHosts` messages for its sidecars
+/// from it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HostList {
     pub replicas: Addresses,
     /// Namespaces whose sidecars must use the protocol of the placement service.
     pub ring_namespaces: Arc<BTreeSet<Arc<str>>>,
-    /// It is not of the leader, but of a replica that stops before it got one.
+    /// True if the list is a substitute that does not come from the leader. A replica that stops before it got any list
+    /// makes one that names only itself.
     pub is_stand_in: bool,
 }
 
 /// Where the sidecars of a namespace report their actor types.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Authority<'a> {
-    /// At their placement address.
+    /// At the placement address in their own configuration, with the ring protocol.
     Ring,
-    /// At the scheduler: at this address, or as soon as there is one.
+    /// At the scheduler, with the rendezvous protocol. Holds the address to use, or `None` while no replica serves yet.
     Scheduler(Option<&'a Arc<str>>),
 }
 
 impl HostList {
-    /// `namespace` is `None` for a sidecar without a certificate, which may be in any.
+    /// Returns who places the actors of `namespace`. Pass `None` for a sidecar without a certificate: it may be in any
+    /// namespace, so it gets the ring if any namespace uses that.
     pub fn authority(&self, namespace: Option<&str>) -> Authority<'_> {
         let has_ring = namespace.map_or(!self.ring_namespaces.is_empty(), |name| self.ring_namespaces.contains(name));
         let Some((first, offer)) = self.offers().next().filter(|_| !has_ring && !self.has(OfferState::Yielded)) else {
@@ -65,12 +76,13 @@ impl HostList {
         })
     }
 
-    /// The address that leads to any replica. Without one, sidecars go to the smallest address, as with upstream.
+    /// The stable address that leads to any replica, if a replica offers one. Otherwise sidecars go to the replica with
+    /// the smallest address, as with upstream.
     pub fn shared_address(&self) -> Option<&Arc<str>> {
         self.offers().find_map(|(_, offer)| offer.address.as_ref())
     }
 
-    /// Which streams the replica with this address may have.
+    /// Returns the placement protocols for which the replica at `address`, whose offer is `own`, may accept streams.
     pub fn gate(&self, address: &str, own: &Offer) -> Gate {
         let serves = own.state == OfferState::Serving && !self.has(OfferState::Yielded);
         let is_first = self.offers().next().is_some_and(|(first, _)| **first == *address);
@@ -81,7 +93,7 @@ impl HostList {
         self.offers().any(|(_, offer)| offer.state == state)
     }
 
-    /// The replicas that have the flag, by address.
+    /// The offers of the replicas that run with `--placement-enabled`, ordered by address.
     fn offers(&self) -> impl Iterator<Item = (&Arc<str>, &Offer)> {
         let offers = self.replicas.iter().map(|(address, replica)| (address, &replica.offer));
         offers.filter(|(_, offer)| offer.state != OfferState::Off)
@@ -93,15 +105,16 @@ impl HostList {
 pub enum Sighting {
     Present,
     Absent,
-    /// There is nobody to ask yet.
+    /// No answer yet: the pods have not been listed, or no connected sidecar needs to know.
     Unknown,
 }
 
-/// Decides the offer of one replica. Times are uptimes.
+/// Turns repeated searches for a placement service into the offer of one replica. The replica yields as soon as one is
+/// seen, and serves again only after it has been missing for `GONE_AFTER`. Times are process uptimes.
 #[derive(Debug)]
 pub struct Presence {
     state: OfferState,
-    /// Since when the placement service has been missing.
+    /// When the placement service that this replica has yielded to was first found missing.
     missing: Option<Duration>,
 }
 
@@ -132,12 +145,14 @@ impl Presence {
     }
 }
 
-/// Each replica by its address.
+/// The listed replicas, keyed by the address at which sidecars reach them.
 pub type Addresses = BTreeMap<Arc<str>, Listed>;
 
+/// The entry of one replica in the list.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Listed {
-    /// Changes whenever the replica has restarted.
+    /// Changes when the replica has restarted, or may otherwise have lost its streams. Some older sidecars then need
+    /// the list again in order to reconnect.
     pub generation: u64,
     pub offer: Offer,
 }

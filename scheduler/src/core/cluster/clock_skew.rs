@@ -1,8 +1,10 @@
-//! Decides which time schedules refer to. A wrong one would skip ticks and expire jobs for good.
+//! Decides which time a replica uses for schedules. A wrong time would skip ticks and expire jobs for good.
 //!
-//! It is that of the wall clock, with two exceptions. After a jump the time goes on as before, until another replica
-//! confirms the jump, or it has lasted and none confirms the former time. And replicas that agree with each other
-//! outvote it; a follower hears of that from the leader.
+//! Normally it is the replica's wall clock. There are two exceptions:
+//! - After the wall clock jumps, the time continues from before the jump. The jump is accepted once more peers agree
+//!   with the new time than with the old one, or after 10 s if the votes are tied.
+//! - If most replicas agree on another time, they outvote the wall clock, and their time is used. A follower learns
+//!   this from the leader.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,36 +15,43 @@ use crate::core::now::Now;
 
 /// Two clocks agree if they differ by at most this much. Only a larger step of one clock counts as a jump.
 pub const MAX_CLOCK_SKEW: SignedDuration = SignedDuration::from_secs(10);
-/// For how long a jump that nobody confirms is ignored.
+/// How long a jump of the wall clock is ignored if no other replica confirms it.
 const DOUBT: Duration = Duration::from_secs(10);
-/// For how long the clock of another replica counts.
+/// How long the reported clock of another replica counts as a vote.
 const REPORT_HOLDS: Duration = Duration::from_secs(5);
 
-/// What there is to tell about the wall clock. Each has its difference to the time in use until then.
+/// A change in how far the wall clock is trusted, for the log. Each duration says how far the wall clock is ahead of
+/// the time that is in use, or for `Accepted`, that was in use until now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClockNews {
+    /// The wall clock has jumped, and the jump is ignored for now.
     Jumped(SignedDuration),
-    /// The jump counts from now on.
+    /// The jump is accepted: schedules follow the wall clock again.
     Accepted(SignedDuration),
+    /// Most replicas contradict the wall clock, so their time is used.
     Outvoted(SignedDuration),
-    /// It is right again.
+    /// The wall clock agrees with the time in use again.
     Returned,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Trust {
     Trusted,
-    /// Since this uptime.
+    /// The wall clock jumped at this process uptime, and the jump has not been accepted.
     Doubted(Duration),
     Outvoted,
 }
 
-/// A clock is described by its origin: the time that it implies for the uptime zero.
+/// Chooses the time for schedules from the wall clock and the clocks of the other replicas.
+///
+/// Clocks are compared by their *origin*: the clock's reading minus this process's uptime. An origin stays constant
+/// while the clock runs normally, so readings from different moments are comparable.
 #[derive(Debug)]
 pub struct Timekeeper {
+    /// The origin of the time in use.
     origin: Timestamp,
     trust: Trust,
-    /// The origins of other replicas, and when they were reported.
+    /// By replica id: the origin of that replica's clock, and this process's uptime at the reading.
     others: BTreeMap<u64, (Timestamp, Duration)>,
 }
 
@@ -59,26 +68,30 @@ impl Timekeeper {
         Self { origin: origin(wall), trust: Trust::Trusted, others: BTreeMap::new() }
     }
 
-    /// Another replica had this clock at this uptime of this one.
+    /// Records a reading of another replica's clock. `theirs.clock` is that replica's wall clock, and `theirs.uptime`
+    /// is the uptime of this process at that moment.
     pub fn reported(&mut self, replica: u64, theirs: Now) {
         self.others.insert(replica, (origin(theirs), theirs.uptime));
     }
 
-    /// The leader says that most replicas have this time.
+    /// Records the leader's word that most replicas have this time. It counts as two votes, enough to outvote the local
+    /// clock.
     pub fn overruled(&mut self, theirs: Now) {
         for stand_in in [0, 1] {
             self.reported(stand_in, theirs);
         }
     }
 
-    /// Whether the last report of a replica contradicts the time in use, which two replicas and most others have.
+    /// Whether `replica` should be told that its clock is wrong: its last report contradicts the time in use, while a
+    /// majority of the known clocks, including the local one, agrees with that time.
     pub fn overrules(&self, replica: u64) -> bool {
         let agreeing = self.agreeing();
         let votes = agreeing.len() + usize::from(self.trust == Trust::Trusted);
         self.others.contains_key(&replica) && !agreeing.contains(&replica) && 2 * votes > self.others.len() + 1
     }
 
-    /// Returns the time to use.
+    /// Takes a reading of the wall clock. Returns the time to use for schedules, and the change in trust, if there is
+    /// one.
     pub fn read(&mut self, wall: Now) -> (Now, Option<ClockNews>) {
         self.others.retain(|_, (_, at)| wall.uptime.saturating_sub(*at) < REPORT_HOLDS);
         let (own, before) = (origin(wall), self.trust);
@@ -105,7 +118,7 @@ impl Timekeeper {
         self.trust == Trust::Outvoted
     }
 
-    /// The replicas whose clocks show the time in use.
+    /// The ids of the other replicas whose clocks agree with the time in use.
     pub fn agreeing(&self) -> Vec<u64> {
         self.others.iter().filter(|(_, (other, _))| agree(*other, self.origin)).map(|(replica, _)| *replica).collect()
     }

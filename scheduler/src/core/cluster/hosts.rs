@@ -1,9 +1,9 @@
-//! The list of replicas that sidecars get from `WatchHosts`.
+//! Maintains the list of replicas that sidecars get from `WatchHosts`.
 //!
-//! After each change, every sidecar closes all its connections and opens new ones. So the list changes rarely: a
-//! replica that reconnects in time stays in it. But if it has restarted,
-//! [some sidecars](needs_repeats) need the same list again. A replica whose address ends with it
-//! [withdraws](Hosts::withdraw) before it stops.
+//! On each new list, every sidecar closes all its connections and opens new ones. So the list changes rarely: a replica
+//! that reconnects to the leader within a grace period stays in it. But if that replica has restarted in the meantime,
+//! [some sidecars](needs_repeats) must be sent the same list again to make them reconnect. A replica whose address
+//! disappears with it, like a pod IP, [withdraws](Hosts::withdraw) from the list before it stops.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,9 +15,10 @@ use super::authority::{Addresses, Authority, HostList, Listed, OfferState};
 
 /// How long a replica stays in the list after its connection was lost.
 const GRACE: Duration = Duration::from_secs(2);
-/// The same if it only fell silent, as on a busy node. With the silence until then, that makes 8 s.
+/// The grace period for a replica that fell silent without closing its connection, as on a busy node. Together with the
+/// 1.5 s that it takes to notice the silence, it stays listed for 8 s.
 const GRACE_OF_SILENT: Duration = Duration::from_millis(6500);
-/// How long the first list waits for all configured replicas.
+/// How long the leader delays the very first list while some configured replicas have not connected.
 const REPLICAS_WAIT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The minor version of grpc-go in a user agent.
@@ -26,37 +27,43 @@ fn grpc_go(user_agent: &str) -> Option<u32> {
     version.split('.').next()?.parse().ok()
 }
 
-/// Whether a sidecar opens no streams before it gets the next list, once a single one has ended: those of 1.16 up to
-/// 1.16.12 and of 1.17 up to 1.17.3. All of them have grpc-go before 1.80, as do some later ones.
+/// Whether a sidecar must be sent the list again after a replica has restarted. Once any of its job streams has ended,
+/// daprd 1.16 up to 1.16.12 and 1.17 up to 1.17.3 opens no streams until the next list arrives. These releases are
+/// recognised by a grpc-go before 1.80, which also matches some later ones.
 fn needs_repeats(user_agent: &str) -> bool {
     grpc_go(user_agent).is_some_and(|minor| minor < 80)
 }
 
-/// The list that one sidecar was sent last.
+/// Remembers the list that one sidecar was last sent, in order to send it only changes that matter to it.
 #[derive(Debug)]
 pub struct SentHosts {
     needs_repeats: bool,
-    /// Whether it has grpc-go 1.83 or later, as 1.19 does, but also 1.17.21 and 1.18.12; `None` for other clients.
+    /// Whether the sidecar may be daprd 1.19 or later, judged by a grpc-go of at least 1.83. That also matches 1.17.21
+    /// and 1.18.12. `None` for clients that do not use grpc-go.
     may_be_1_19: Option<bool>,
     namespace: Option<Arc<str>>,
     last: Vec<Host>,
+    /// The generation of each replica in the last list, which changes when it restarts. Empty unless `needs_repeats` is
+    /// set.
     generations: Vec<u64>,
 }
 
 impl SentHosts {
-    /// `user_agent` of the sidecar, and the `namespace` in its certificate.
+    /// Starts tracking a sidecar that sends this `user_agent`. `namespace` is the one in its certificate, if it has
+    /// one.
     pub fn new(user_agent: &str, namespace: Option<Arc<str>>) -> Self {
         let (needs_repeats, may_be_1_19) = (needs_repeats(user_agent), grpc_go(user_agent).map(|minor| minor >= 83));
         Self { needs_repeats, may_be_1_19, namespace, last: Vec::new(), generations: Vec::new() }
     }
 
-    /// Returns the hosts that the sidecar gets now; `None` if it gets no message.
+    /// Returns the hosts to send to the sidecar for the current `list`, or `None` if no message is needed.
     ///
-    /// `seems_older`: its job streams are those of a release before 1.19. They may be another pod's, so that only
-    /// postpones news of who places actors, and never changes what a list says.
+    /// `seems_older` says that the job streams from the same peer belong to a daprd before 1.19. Those streams may be
+    /// another pod's, so the flag only postpones a change in who places actors. It never alters the contents of a list.
     pub fn next(&mut self, list: &HostList, seems_older: bool) -> Option<Vec<Host>> {
         if list.is_stand_in && self.may_be_1_19 == Some(true) {
-            // It would deactivate its actors if the list named another leader.
+            // This list does not come from the leader. If it named another placement leader, the sidecar would
+            // deactivate its actors.
             return None;
         }
         let hosts = self.hosts(list);
@@ -71,11 +78,12 @@ impl SentHosts {
     }
 
     fn hosts(&self, list: &HostList) -> Vec<Host> {
-        // Older sidecars would reconnect for news that they ignore.
+        // Sidecars before 1.19 ignore who places actors, but would reconnect whenever that changes in the list.
         let reads_authority = self.may_be_1_19 != Some(false);
         let authority = if reads_authority { list.authority(self.namespace.as_deref()) } else { Authority::Ring };
         let replicas = list.replicas.iter().map(|(address, replica)| (address, replica.offer.state != OfferState::Off));
-        // Listed whoever places actors, because a change of the addresses cancels the running jobs.
+        // The shared address stays listed no matter who places actors, because any change of the addresses makes
+        // sidecars cancel their running jobs.
         let shared = list.shared_address().filter(|address| reads_authority && !list.replicas.contains_key(*address));
         let host = |(address, has_flag): (&Arc<str>, bool)| Host {
             address: address.to_string(),
@@ -86,13 +94,13 @@ impl SentHosts {
     }
 }
 
-/// The list at the leader. Times are uptimes.
+/// The leader's state for deciding which replicas are listed. Times are process uptimes.
 #[derive(Clone, Debug)]
 pub struct Hosts {
     published: Addresses,
-    /// Replicas that were connected recently: how they are listed, and when.
+    /// The replicas that were connected recently, by address, each with its list entry and the time it was last seen.
     last_seen: BTreeMap<Arc<str>, (Listed, Duration)>,
-    /// Those of them that were lost by silence.
+    /// The addresses in `last_seen` whose replicas fell silent. They get the longer grace period.
     silent: BTreeSet<Arc<str>>,
     /// Whether a replica that has withdrawn is still in `published`.
     is_urgent: bool,
@@ -108,18 +116,20 @@ impl Hosts {
         Self { published, last_seen, silent: BTreeSet::new(), is_urgent: false, configured, started: now }
     }
 
-    /// The next update leaves this address out, and waits neither for it nor for another replica to return.
+    /// Removes the replica at `address` with the next update. That update skips the grace period, also for other
+    /// replicas that are missing at the time.
     pub fn withdraw(&mut self, address: &str) {
         self.last_seen.remove(address);
         self.is_urgent |= self.published.contains_key(address);
     }
 
-    /// The replica at this address has not closed its connection, but says nothing.
+    /// Notes that the replica at `address` has stopped sending without closing its connection, which gives it the
+    /// longer grace period.
     pub fn fell_silent(&mut self, address: Arc<str>) {
         self.silent.insert(address);
     }
 
-    /// Updates the list with the connected replicas. Returns it if it changed.
+    /// Updates the list from the replicas that are connected now. Returns the list if it has changed.
     pub fn update(
         &mut self,
         present: impl IntoIterator<Item = (Arc<str>, Listed)>,
@@ -133,7 +143,8 @@ impl Hosts {
         self.last_seen.retain(|address, (_, seen)| now.saturating_sub(*seen) < grace(address));
         self.silent.retain(|address| self.last_seen.contains_key(address));
         let is_early = self.published.is_empty() && now.saturating_sub(self.started) < REPLICAS_WAIT_TIMEOUT;
-        // If several replicas have ended their streams, one change is enough.
+        // While a replica is in its grace period, hold back other changes, so that several restarts cause only one new
+        // list.
         let is_missing_one = self.last_seen.values().any(|(_, seen)| *seen < now);
         let may_wait = !std::mem::take(&mut self.is_urgent);
         if self.last_seen.is_empty()

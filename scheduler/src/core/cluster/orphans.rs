@@ -1,33 +1,37 @@
 //! Decides when the jobs of a namespace that does not exist are deleted.
 //!
-//! A namespace that was never seen may still come: jobs are restored into a new cluster before their apps are. Or it
-//! may be that of sidecars outside of the cluster, so the wait starts again whenever one of them is connected.
+//! Jobs are deleted at once if this process saw their namespace being deleted, and otherwise after seven days. A
+//! namespace that was never seen may still be created: jobs are restored into a new cluster before their apps are. It
+//! may also belong to sidecars outside of the cluster, so the seven days start again whenever one of them is connected.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// How long jobs are kept whose namespace was not seen to be deleted.
+/// How long the jobs of a missing namespace are kept if its deletion was not observed.
 const ORPHANS_KEPT: Duration = Duration::from_hours(7 * 24);
-/// For how long a deletion counts, so that another leader can finish it. Jobs that come later may be restored ones.
+/// How long an observed deletion of a namespace is remembered, so that a new leader can finish deleting its jobs. Jobs
+/// that appear later may come from a restored backup, and are not deleted at once.
 const DELETION_COUNTS: Duration = Duration::from_mins(10);
 
 /// What happens to the jobs of a namespace that does not exist.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fate {
+    /// The jobs are to be deleted now.
     Deleted,
-    /// They are kept, and were not found before.
+    /// The jobs are kept, and this is the first time that they were found without a namespace.
     Found,
+    /// The jobs were found before, and are still kept.
     Kept,
 }
 
-/// The namespaces that this process has seen. Times are uptimes.
+/// What this process knows about existing, deleted and missing namespaces. Times are process uptimes.
 #[derive(Debug, Default)]
 pub struct Orphans {
-    /// `None` until they are listed.
+    /// The namespaces that exist in Kubernetes; `None` until they have been listed.
     existing: Option<BTreeSet<String>>,
-    /// When namespaces were deleted.
+    /// The namespaces whose deletion was observed, with the time of that.
     deleted: BTreeMap<String, Duration>,
-    /// Since when other namespaces have jobs.
+    /// The missing namespaces whose deletion was not observed, with the time at which the wait of seven days began.
     found: BTreeMap<String, Duration>,
 }
 
@@ -44,7 +48,7 @@ impl Orphans {
         self.deleted.insert(name, now);
     }
 
-    /// These are all namespaces.
+    /// Takes a full list of the namespaces. Known ones that are not in `names` count as deleted at `now`.
     pub fn listed(&mut self, names: BTreeSet<String>, now: Duration) {
         for gone in &self.existing.replace(BTreeSet::new()).unwrap_or_default() - &names {
             self.deleted(gone, now);
@@ -59,7 +63,8 @@ impl Orphans {
         self.existing.as_ref().is_some_and(|existing| !existing.contains(name))
     }
 
-    /// A namespace has jobs, and the API server confirms that it does not exist.
+    /// Decides what happens to the jobs of namespace `name`. Call it only after the API server has confirmed that the
+    /// namespace does not exist.
     pub fn judge(&mut self, name: &str, now: Duration) -> Fate {
         if self.deleted.get(name).is_some_and(|at| now.saturating_sub(*at) < DELETION_COUNTS) {
             return Fate::Deleted;
@@ -74,7 +79,8 @@ impl Orphans {
         }
     }
 
-    /// A sidecar takes jobs of this namespace.
+    /// Notes that a sidecar is connected for jobs of this missing namespace, which restarts the wait before they are
+    /// deleted.
     pub fn served(&mut self, name: &str, now: Duration) {
         self.found.entry(name.to_owned()).and_modify(|since| *since = now);
     }

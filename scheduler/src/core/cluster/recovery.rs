@@ -1,31 +1,39 @@
-//! Decides the next step of `scheduler repair`, from what all replicas tell of their stores.
+//! Decides the next step of `scheduler repair`, from the reports of all replicas about their stores.
+//!
+//! A damaged replica normally gives up its store and copies the jobs from the leader. Without a leader, the user can
+//! start a new cluster from the best store.
 
 use std::time::Duration;
 
 use raft::core::{Report, Role, best_store};
 use raft::{ClusterId, Health};
 
-/// An election takes less. Only afterwards may a new cluster be started.
+/// How long there must have been no leader before a new cluster may be started. A normal election takes less.
 const ELECTION: Duration = Duration::from_secs(6);
 
 /// What the replica that runs the command knows.
 pub struct Situation<'a> {
-    /// Of all replicas, this one first.
+    /// The reports of all replicas, with this replica's first.
     pub reports: &'a [Report],
-    /// Neither its list nor its log names another replica.
+    /// Whether this is the only replica: neither its configured members nor its Raft log name another one.
     pub is_alone: bool,
+    /// How long the command has seen no leader.
     pub leaderless_for: Duration,
+    /// The flag `--new-cluster`.
     pub new_cluster: bool,
+    /// The flag `--accept-loss`.
     pub accept_loss: bool,
 }
 
+/// What `scheduler repair` does next. The strings are reasons for the user.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Step {
     Done,
-    /// For something that ends by itself.
+    /// Wait for a condition that ends by itself.
     Wait(String),
-    /// It is tried again, and becomes the error if it lasts.
+    /// Retry for a while, and fail with this reason if the obstacle remains.
     Hindered(String),
+    /// Fail at once with this reason.
     Refuse(String),
     /// Give the store up, and get the jobs from the leader.
     Rejoin,
@@ -35,7 +43,7 @@ pub enum Step {
     Salvage,
     /// Start a new cluster with the store as it is.
     Bootstrap,
-    /// Make the members of this other cluster stop.
+    /// Declare that this cluster replaces the given one, which makes that cluster's members stop.
     Displace(ClusterId),
 }
 
@@ -58,7 +66,8 @@ impl Situation<'_> {
             _ if is_sound_voter(me) => Step::Done,
             (health, ..) if self.is_alone && health.needs_repair() => bootstrap(me),
             (_, _, None) => self.without_leader(me),
-            // The damaged replicas are closed one by one, so that none acknowledges a job that the best one lacks.
+            // All voters are damaged. Their leaders are closed one by one, so that none acknowledges a job that the
+            // best store lacks.
             (_, _, Some(leader)) if !self.reports.iter().any(is_sound_voter) => match me.role {
                 Role::Leads if self.new_cluster => Step::Close,
                 _ => Step::Hindered(format!("the stores of all voters are damaged: {}", start_on(leader))),
@@ -72,7 +81,8 @@ impl Situation<'_> {
         }
     }
 
-    /// Neither of two clusters knows that it replaces the other.
+    /// The step for a sound voter that finds `other` leading a second cluster, where neither cluster is known to
+    /// replace the other.
     fn beside(&self, other: &Report) -> Step {
         match other.cluster {
             Some(cluster) if self.new_cluster && self.accept_loss => Step::Displace(cluster),
@@ -115,7 +125,8 @@ impl Situation<'_> {
         if best.is_none() && has_silent && !self.accept_loss {
             return Step::Refuse("no replica that answers has jobs: bring the others back".into());
         }
-        // An empty replica bootstraps no cluster beside a closed store.
+        // If no store has readable entries, prefer a closed one: an empty replica must not bootstrap a cluster beside
+        // it.
         let best = best.or_else(|| self.reports.iter().find(|it| it.role == Role::Closed)).unwrap_or(me);
         let reason = match (self.new_cluster, has_silent) {
             (true, _) if best == me => return bootstrap(me),

@@ -1,18 +1,22 @@
-//! Decides when a cluster has run a new release for so long that nobody will roll it back.
+//! Decides when the time for rolling back an upgrade is over, so that the store may be raised to a format that the
+//! earlier release cannot read.
 
 use std::time::Duration;
 
-/// For so long after an upgrade, a rollback stays possible.
+/// How long a rollback stays possible after all replicas have been upgraded.
 const OPEN_FOR: Duration = Duration::from_hours(24);
 
-/// Times are uptimes.
+/// Measures how long all replicas have been running the new release. Times are process uptimes.
 #[derive(Debug, Default)]
 pub struct RollbackWindow {
     upgraded_since: Option<Duration>,
 }
 
 impl RollbackWindow {
-    /// `are_all_upgraded`: `None` if a replica is silent. Returns whether the format may be raised.
+    /// Takes the result of a survey of the replicas, and returns whether the format may be raised now.
+    ///
+    /// `Some(false)` restarts the wait. `None` means that a replica did not answer: the window then stays open, but the
+    /// wait continues.
     pub fn has_closed(&mut self, are_all_upgraded: Option<bool>, now: Duration) -> bool {
         if are_all_upgraded == Some(false) {
             self.upgraded_since = None;

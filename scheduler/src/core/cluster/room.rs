@@ -1,33 +1,35 @@
-//! Whether a volume has room for new jobs. Quotas count the jobs; this counts what is really free, because deleted
-//! jobs, a slow backup or foreign files take space too.
+//! Decides whether a volume has room for new jobs. Quotas count only the size of the jobs. This module looks at the
+//! space that is really free, because deleted jobs, a slow backup and foreign files take space too.
 
-/// The margin is this fraction of the space of the store, within limits.
+/// The margin of free space is the usable space divided by this number, clamped to `LEAST_MARGIN` and `MAX_MARGIN`.
 const MARGIN_SHARE: u64 = 24;
 const MAX_MARGIN: u64 = 256 << 20;
-/// A file of the log has this size. Only a tiny volume has a smaller margin.
+/// The minimum margin in bytes, which is the size of one file of the Raft log. Only a tiny volume has a smaller margin.
 const LEAST_MARGIN: u64 = 8 << 20;
 
-/// Ordered from the best to the worst.
+/// How much free space a volume has, ordered from best to worst.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, serde::Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Room {
     #[default]
     Enough,
-    /// The files of the jobs could soon not be merged. Only running workflows and small namespaces get new jobs.
+    /// Free space will soon be too little to merge the files of the jobs. New jobs are accepted only if they are small,
+    /// and belong to a running workflow or a small namespace.
     Short,
-    /// What is left is for deletions and results.
+    /// Less than the margin is free. All new jobs are refused, and the rest is kept for deletions and delivery results.
     Full,
 }
 
-/// A volume at one time, in bytes.
+/// One measurement of a volume. All values are bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Space {
+    /// Total size of the file system.
     pub volume: u64,
-    /// Including what the store frees when it needs to.
+    /// Free space, including the reserve file that the store deletes when it needs to.
     pub free: u64,
-    /// What the store has or may get.
+    /// Space available to the store in total: what its files use, plus `free`.
     pub usable: u64,
-    /// What the next checkpoint and a merge of all files will still write.
+    /// Estimate of the bytes that the next checkpoint and a merge of all files have yet to write.
     pub rewrite: u64,
 }
 
@@ -35,7 +37,7 @@ impl Space {
     /// A volume that was not measured.
     pub const UNKNOWN: Self = Self { volume: u64::MAX, free: u64::MAX, usable: u64::MAX, rewrite: 0 };
 
-    /// What stays free for the log and for checkpoints.
+    /// The bytes that are kept free for the Raft log and for checkpoints.
     pub fn margin(&self) -> u64 {
         (self.usable / MARGIN_SHARE).clamp(LEAST_MARGIN.min(self.volume / MARGIN_SHARE), MAX_MARGIN)
     }
@@ -48,7 +50,8 @@ impl Space {
         }
     }
 
-    /// Whether a checkpoint of `unsaved` bytes may begin. One that fails closes the store, and the log needs space too.
+    /// Whether there is enough space to begin a checkpoint of `unsaved` bytes. A failed checkpoint closes the store,
+    /// and the Raft log needs space too.
     pub fn fits_checkpoint(&self, unsaved: u64) -> bool {
         self.room() == Room::Enough || self.free >= 2 * unsaved + self.margin() / 4
     }

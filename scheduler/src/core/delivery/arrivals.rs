@@ -1,26 +1,31 @@
-//! When jobs were stored. daprd dates the steps of a workflow back to its start, so their due times do not tell how long
-//! they have waited. The store has no such time, but the versions of jobs only rise.
+//! Estimates when each job was stored.
+//!
+//! daprd backdates the steps of a workflow to the workflow's start, so their due times do not show how long they have
+//! waited. The store keeps no creation time, but each new job gets a higher version than all before. So it is enough to
+//! sample the highest version now and then.
 
 use jiff::Timestamp;
 
 use crate::core::model::job::Version;
 
-/// The time of a job is later than the true one by at most its age divided by this, and the time between two notes.
+/// Controls how old samples are thinned out. The estimated time of a job is late by at most its age divided by this
+/// number, plus the sampling interval.
 const PRECISION: i32 = 16;
 
-/// Versions with a time by which they were stored, in ascending order. A year needs a few hundred.
+/// Samples in ascending order. Each says that all jobs up to this version had been stored by this time. Old samples are
+/// thinned out, so a year needs only a few hundred.
 #[derive(Debug, Default)]
 pub struct Arrivals(Vec<(Version, Timestamp)>);
 
 impl Arrivals {
-    /// `last` is the version of the job that was stored last.
+    /// Adds a sample: at `now`, the most recently stored job has version `last`.
     pub fn note(&mut self, last: Version, now: Timestamp) {
-        // The store was replaced, or the clock went back.
+        // Samples from the future are invalid: the store was replaced, or the clock went back.
         self.0.retain(|(version, time)| *version <= last && *time <= now);
         if self.0.last().is_none_or(|(version, _)| *version < last) {
             self.0.push((last, now));
         }
-        // The jobs of a dropped note get the time of the next one.
+        // Thin out old samples. The jobs of a dropped sample get the time of the next one.
         let mut at = 1;
         while let Some(&[(_, before), _, (_, next)]) = self.0.get(at - 1..at + 2) {
             if next.duration_since(before) < now.duration_since(next) / PRECISION {

@@ -1,5 +1,9 @@
-//! Deliveries on the streams of one replica. They are kept when the leader changes: the new leader gets them before it
-//! delivers anything that may be under way. A result is kept until the log contains it.
+//! Tracks the deliveries on the job streams of one replica.
+//!
+//! Deliveries in flight are not in the Raft log, so this state outlives a change of leader: the new leader gets a
+//! report of it before it delivers any job that may already be in flight. A result is kept until the log contains it.
+//!
+//! A delivery is *outdated* if its job has changed in the log meanwhile, so that its result no longer matters.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -12,7 +16,8 @@ use crate::core::state::job_view::JobView;
 use crate::core::state::jobs::Change;
 use crate::core::state::sizes::subtract;
 
-/// Largest number of outdated deliveries of a namespace on a replica. Size limits do not count them.
+/// Maximum number of unanswered outdated deliveries per namespace on a replica. They need a limit of their own, because
+/// the size quotas do not count them.
 const MAX_OUTDATED: usize = 10_000;
 
 /// A result for a delivery that the stream never had, or that has a result already.
@@ -24,10 +29,10 @@ pub struct UnknownId {
 
 #[derive(Debug)]
 struct Delivery {
-    /// A [stub](Job::stub).
+    /// The delivered job as a [stub](Job::stub), that is, without large content.
     job: Arc<Job>,
     outcome: Option<Outcome>,
-    /// Whether the job was settled, replaced or deleted since.
+    /// Whether the log has since moved the job past this delivery, or replaced or deleted the job.
     is_outdated: bool,
 }
 
@@ -42,7 +47,8 @@ struct Stream {
 #[derive(Debug, Default)]
 pub struct DeliveryTracker {
     streams: BTreeMap<StreamId, Stream>,
-    /// Stream and id of each delivery that is not outdated.
+    /// The deliveries that are not outdated, with their stream and their id on it. The log does not contain their
+    /// results yet.
     unsettled: HashMap<Trigger, (StreamId, u64)>,
     /// Number of outdated deliveries without a result, by namespace.
     outdated: HashMap<Arc<str>, usize>,
@@ -58,7 +64,7 @@ impl DeliveryTracker {
         deliveries.for_each(|delivery| self.forget(&delivery));
     }
 
-    /// Ends a delivery that was removed from its stream.
+    /// Removes a delivery from `unsettled` or from the count in `outdated`, after it was removed from its stream.
     fn forget(&mut self, Delivery { job, is_outdated, .. }: &Delivery) {
         if *is_outdated {
             subtract(&mut self.outdated, &job.spec.target.audience.namespace, 1);
@@ -72,7 +78,8 @@ impl DeliveryTracker {
         let stream = self.streams.get_mut(&stream_id)?;
         stream.last_id += 1;
         let id = stream.last_id;
-        // The job may have changed on its way here, or been delivered on another stream before.
+        // The job may have changed while the leader's message was in transit. Or the same attempt was delivered on
+        // another stream before, which makes that earlier delivery outdated.
         let is_outdated = jobs.has_outdated(job);
         let this = (stream_id, id);
         let outdated = if is_outdated { Some(this) } else { self.unsettled.insert(job.trigger(), this) };
@@ -83,7 +90,7 @@ impl DeliveryTracker {
         Some(id)
     }
 
-    /// Records a result. Returns the event for the leader.
+    /// Records the sidecar's result for delivery `id`. Returns the event to report to the leader.
     pub fn answer(&mut self, stream: StreamId, id: u64, outcome: Outcome) -> Result<Event, UnknownId> {
         let stream = self.streams.get_mut(&stream).ok_or(UnknownId { id })?;
         let delivery = stream.deliveries.get_mut(&id).filter(|delivery| delivery.outcome.is_none());
@@ -124,7 +131,8 @@ impl DeliveryTracker {
         Event::Reading { stream }
     }
 
-    /// Handles a change in the log, which makes the result of the last delivery obsolete.
+    /// Handles a change of a job in the log. The tracked delivery of the job's previous state, if any, becomes
+    /// outdated.
     pub fn apply(&mut self, change: &Change) {
         let Some(job) = &change.before else { return };
         if let Some((stream, id)) = self.unsettled.remove(&job.trigger()) {
@@ -132,7 +140,8 @@ impl DeliveryTracker {
         }
     }
 
-    /// The log no longer needs the result of a delivery. If there is no result yet, the delivery is still under way.
+    /// Marks a delivery as outdated. It is forgotten if it has a result already. Otherwise it stays in flight, with its
+    /// job stripped to save memory.
     fn outdate(&mut self, stream: StreamId, id: u64) {
         let Some(stream) = self.streams.get_mut(&stream) else { return };
         let Some(delivery) = stream.deliveries.get_mut(&id) else { return };
@@ -144,7 +153,7 @@ impl DeliveryTracker {
         *self.outdated.entry(delivery.job.spec.target.audience.namespace.clone()).or_default() += 1;
     }
 
-    /// Streams with outdated deliveries of a namespace that has too many of them.
+    /// The streams that hold outdated deliveries of a namespace that exceeds `MAX_OUTDATED`.
     pub fn overloaded(&self) -> Vec<StreamId> {
         let is_over = |namespace: &Arc<str>| self.outdated.get(namespace).is_some_and(|count| *count > MAX_OUTDATED);
         if !self.outdated.keys().any(is_over) {
@@ -156,7 +165,8 @@ impl DeliveryTracker {
         overloaded.map(|(id, _)| *id).collect()
     }
 
-    /// Forgets the outdated deliveries of a stream, which stays open. Returns their ids, and the events for the leader.
+    /// Stops waiting for the results of the outdated deliveries on a stream, which stays open. Returns the ids of these
+    /// deliveries, and the events to report to the leader.
     pub fn give_up(&mut self, stream: StreamId) -> (Vec<u64>, Vec<Event>) {
         let Some(known) = self.streams.get(&stream) else { return (Vec::new(), Vec::new()) };
         let ids: Vec<_> = known.deliveries.iter().filter(|(_, it)| it.is_outdated).map(|(id, _)| *id).collect();
@@ -166,7 +176,8 @@ impl DeliveryTracker {
         (ids, events)
     }
 
-    /// Compares all deliveries with the jobs, after changes were missed.
+    /// Compares all deliveries with the stored jobs to find the outdated ones. Needed when individual changes were
+    /// missed, for example after a snapshot was installed.
     pub fn catch_up(&mut self, jobs: &JobView) {
         let deliveries = self.streams.values().flat_map(|stream| stream.deliveries.values());
         let outdated = deliveries.map(|delivery| delivery.job.clone()).filter(|job| jobs.has_outdated(job));
@@ -175,7 +186,8 @@ impl DeliveryTracker {
         }
     }
 
-    /// Events that report all streams to a new leader.
+    /// Returns the events that tell a new leader about all open streams, their deliveries, and the results that the log
+    /// lacks.
     pub fn report_all(&self) -> Vec<Event> {
         let mut events = Vec::new();
         for (id, stream) in &self.streams {

@@ -1,16 +1,15 @@
-//! The leader's decisions: which job is delivered when, and on which stream.
+//! The leader's state machine that decides which job is delivered when, and on which stream.
 //!
-//! A job is in one place at a time. It waits in a [queue](super::job_queues) for its time and for a stream, or at a
-//! [limit](super::limiter) for other jobs with its concurrency key, or it is under way on a stream. After the result,
-//! it rests until the log contains its next state. A job has two deliveries under way only if a replica did not report
-//! its streams in time, and they still have the job.
+//! Jobs are grouped by *audience*: the app or actor type that receives them. A job is in one place at a time. It waits
+//! in its audience's [queue](super::job_queues) until it is due and a stream is available, or at a concurrency
+//! [limit](super::limiter), or it is in flight on a stream. After the result, it *rests* until the log contains its
+//! next state. A job is in flight twice only if a replica did not report an earlier delivery in time.
 //!
-//! A replica that lost its majority for a moment may lead again in the same term. Raft then still commits results that
-//! the replica had proposed before, perhaps when their jobs are under way again. The next delivery then waits for the
-//! end of the current one.
+//! A replica that briefly lost its quorum may lead again in the same term. Raft then still commits the results that it
+//! proposed before, perhaps while their jobs are in flight again. The next delivery then waits for the current one.
 //!
-//! Only the next jobs of audiences with a stream are in memory. The others are [read](windows) when their time comes.
-//! Jobs that are under way or wait at a limit are [stubs](Job::stub) without content.
+//! Only the earliest jobs of audiences with a stream are in memory, up to a size called the *window*. The others are
+//! [read](windows) from disk later. Jobs in flight or at a limit are [stubs](Job::stub), without large content.
 
 mod deliveries;
 mod invariants;
@@ -39,63 +38,70 @@ pub use invariants::Violation;
 use schedule::Schedule;
 use windows::Windows;
 
-/// Largest number of jobs in one step, so that many due jobs do not delay other events.
+/// Maximum number of jobs that one step delivers, so that many due jobs do not delay other events.
 pub const MAX_AT_ONCE: usize = 1000;
-/// Size of the jobs in one step, which the last one may exceed. Only after a step is it known whether the connection of
-/// a replica has room for more.
+/// Maximum bytes of jobs that one step delivers; the last job may exceed it. The dispatcher learns only between steps
+/// whether the connection to a follower is congested.
 pub const SIZE_AT_ONCE: usize = 1 << 20;
-/// Size of the jobs in the queue of an audience, above which the last ones are left on the disk. A quarter of it is
-/// read at a time, when less than a quarter is left.
+/// The default window: how many bytes of jobs the queue of one audience holds in memory. Beyond that, the latest jobs
+/// stay on disk. When less than a quarter of the window is left, another quarter is read.
 pub const WINDOW: usize = 8 << 20;
-/// While the queues of a namespace have so many windows of jobs, each keeps only this fraction of one, without
-/// content. With one window less, each reads only that much.
+/// Memory budget of a namespace, in windows. While its queues together exceed it, each queue is trimmed to a narrow
+/// window, and new jobs are queued without content. Reads already use the narrow window above one window less.
 const NAMESPACE_WINDOWS: usize = 4;
+/// The narrow window is the normal one divided by this number: 8 KiB by default.
 const NARROW: usize = 1024;
-/// No jobs of an actor type are read while one for each so many bytes of its window waits for its concurrency key: a
-/// million. Above twice as many, further ones are left on the disk.
+/// Bounds the number of jobs per actor type that wait for a concurrency key. The bound is the window in bytes divided
+/// by this number, about a million by default. Above it, no more jobs of that type are read. Above twice the bound,
+/// further jobs are evicted and read from disk later.
 const LIMITED_SHARE: usize = 8;
-/// Deliveries that may be under way for an audience. A namespace may have twice as many, and `ALWAYS_UNDER_WAY` for
-/// each audience in any case.
+/// Maximum number of deliveries in flight per audience. A namespace may have twice as many in total.
 pub const MAX_UNDER_WAY: usize = 50_000;
+/// Number of deliveries in flight that each audience is allowed even while its namespace is at its limit.
 const ALWAYS_UNDER_WAY: usize = 16;
-/// No jobs are read while so many bytes of them are held back.
+/// Maximum bytes of the jobs that a new leader holds back (see `Dispatcher::held`). While it is reached, no more jobs
+/// are read from disk.
 const MAX_HELD: usize = 32 << 20;
-/// An import has ended if it has stored nothing for so long.
+/// Idle timeout of `dapr scheduler import`. An import counts as finished after this long without a write.
 pub const IMPORT_PAUSE: Duration = Duration::from_secs(10);
 
-/// The state of a leader. It lasts as long as the leadership.
+/// The delivery state of the leader. A new one is created for each leadership.
 #[derive(Debug)]
 pub struct Dispatcher {
     windows: Windows,
-    /// See [`WINDOW`].
+    /// The size of a window in bytes; see [`WINDOW`].
     window: usize,
-    /// Audiences whose next read waits until no job is held back.
+    /// Audiences whose next read from disk is postponed until `held_size` is below `MAX_HELD`.
     postponed: BTreeSet<Audience>,
-    /// Deliveries whose result is on its way to the log.
+    /// Deliveries whose result has been proposed, but not yet applied from the log.
     resting: HashSet<Trigger>,
-    /// The uptime at which the running import counts as ended, and the audiences that wait for that.
+    /// While an import runs: the uptime at which it counts as finished, and the audiences whose deliveries wait for
+    /// that.
     import: Option<(Duration, BTreeSet<Audience>)>,
-    /// How long the deliveries of an unreachable replica are not repeated.
+    /// How long to wait for an unreachable replica to return before its deliveries are repeated on other streams.
     hold: Duration,
     queues: JobQueues,
-    /// Jobs that an earlier leader may have delivered, on streams that were not reported yet.
+    /// Due jobs that are held back until `release`, because an earlier leader may have delivered them on streams that
+    /// have not been reported yet.
     held: Queue,
-    /// Of `held`, in bytes.
+    /// Total size of the jobs in `held`, in bytes.
     held_size: usize,
-    /// The uptime from which neither these jobs nor limited ones are held back.
+    /// The uptime at which a new leader stops waiting for stream reports. Then the jobs in `held` are released, and
+    /// jobs with a concurrency limit may start.
     release: Duration,
-    /// Deliveries that became possible since this replica leads, until `release`. No other leader can have made them.
+    /// Deliveries that need not be held back before `release`. They became possible only during this leadership, so no
+    /// other leader can have made them.
     fresh: BTreeSet<Trigger>,
     limiter: Limiter,
     streams: Streams,
-    /// Audiences whose streams are all at congested replicas.
+    /// Audiences that wait because all their streams are on congested replicas.
     blocked: BTreeSet<Audience>,
     deliveries: Deliveries,
-    /// See [`MAX_UNDER_WAY`].
+    /// The limit of deliveries in flight per audience; see [`MAX_UNDER_WAY`].
     most_under_way: usize,
-    /// Audiences that wait because too many deliveries are under way, by namespace.
+    /// Audiences that wait because too many deliveries are in flight, by namespace.
     crowded: HashMap<Arc<str>, BTreeSet<Audience>>,
-    /// Lost streams, with the uptime from which they count as ended.
+    /// The streams of unreachable replicas, each with the uptime from which it counts as closed.
     losses: BTreeSet<(Duration, StreamId)>,
     /// The wall clock at the last step.
     clock: Timestamp,
@@ -129,31 +135,34 @@ impl Dispatcher {
         }
     }
 
-    /// Sets another time for which deliveries of an earlier leader may be under way on unknown streams.
+    /// Sets how long after `now` this new leader waits for stream reports. Until then it holds back jobs that an
+    /// earlier leader may have delivered.
     #[must_use]
     pub fn released_after(mut self, now: Now, hold: Duration) -> Self {
         self.release = now.uptime + hold;
         self
     }
 
-    /// Sets another size of the jobs that wait in memory for each audience.
+    /// Overrides the window: the bytes of jobs that are queued in memory per audience.
     #[must_use]
     pub fn with_window(self, window: usize) -> Self {
         Self { window, ..self }
     }
 
-    /// Sets another number of deliveries that may be under way for an audience.
+    /// Overrides the maximum number of deliveries in flight per audience.
     #[must_use]
     pub fn with_most_under_way(self, most_under_way: usize) -> Self {
         Self { most_under_way, ..self }
     }
 
-    /// The list tells by which hash the actors of each namespace are placed.
+    /// Updates the list of replicas. It says which hash places the actors of each namespace, and so which sidecar
+    /// should get a reminder.
     pub fn set_host_list(&mut self, list: HostList) {
         self.streams.set_list(list);
     }
 
-    /// Keeps the audiences without any stream. Returns `None` while some streams may not be reported yet.
+    /// Filters `audiences` down to those without any stream. Returns `None` while a new leader still waits for stream
+    /// reports.
     pub fn unserved(&self, mut audiences: Vec<Audience>) -> Option<Vec<Audience>> {
         audiences.retain(|audience| !self.windows.is_open(audience));
         (!self.limiter.is_closed()).then_some(audiences)
@@ -213,7 +222,7 @@ impl Dispatcher {
         }
     }
 
-    /// Adds jobs that were read, unless the dispatcher has them.
+    /// Queues the jobs that were read from disk, without duplicating those that the dispatcher already has.
     fn load(&mut self, portion: Portion) {
         let audience = portion.read.audience.clone();
         self.commands.extend(portion.parked.iter().filter_map(parked));
@@ -226,7 +235,7 @@ impl Dispatcher {
         self.trim(&audience);
     }
 
-    /// Adds a stored job to its queue, unless it is under way or has a result.
+    /// Adds a stored job to its queue, unless it is in flight or its result is being replicated.
     fn enqueue(&mut self, job: Arc<Job>) {
         if !self.deliveries.has(&job.trigger()) && !self.resting.contains(&job.trigger()) {
             let size = self.queues.size_of_namespace(&job.spec.target.audience.namespace) + job.spec.inline_size();
@@ -234,13 +243,14 @@ impl Dispatcher {
         }
     }
 
-    /// The window of an audience, which is narrow while its namespace has more than so many.
+    /// The window of an audience in bytes. It is the narrow one while the queues of its namespace together exceed
+    /// `windows` normal windows.
     fn window_of(&self, audience: &Audience, windows: usize) -> usize {
         let is_narrow = self.queues.size_of_namespace(&audience.namespace) / windows > self.window;
         if is_narrow { (self.window / NARROW).max(4) } else { self.window }
     }
 
-    /// Leaves the last jobs of a long queue to the disk, or reads more for a short one.
+    /// Evicts the latest jobs from a queue that exceeds its window, and requests a read if the queue has run low.
     fn trim(&mut self, audience: &Audience) {
         while let Some(job) = self.queues.take_excess(audience, self.window_of(audience, NAMESPACE_WINDOWS)) {
             self.windows.evict(&job);
@@ -250,7 +260,8 @@ impl Dispatcher {
         self.plan_read(audience);
     }
 
-    /// Reads the next jobs of an audience, now or in time, if its queue is short or has only later ones.
+    /// Requests the next jobs of an audience from disk, now or with a timer. That is needed if its queue has run low,
+    /// or if an unread job comes before all queued ones.
     fn plan_read(&mut self, audience: &Audience) {
         let Some(unread) = self.windows.unread(audience) else { return };
         let most = self.window_of(audience, NAMESPACE_WINDOWS - 1) / 4;
@@ -278,7 +289,7 @@ impl Dispatcher {
         due.into_iter().chain(limit).min()
     }
 
-    /// Number of deliveries without a result.
+    /// Number of deliveries in flight, that is, without a result.
     pub fn under_way(&self) -> usize {
         self.deliveries.count()
     }
@@ -293,7 +304,8 @@ impl Dispatcher {
         self.losses.extend(self.streams.lose(replica, until).into_iter().map(|stream| (until, stream)));
     }
 
-    /// Releases jobs that waited for the end of unreachable streams.
+    /// Ends the waits that have expired: the hold of a new leader, the wait for an import, and the hold on the streams
+    /// of unreachable replicas. Also resumes postponed reads.
     fn end_holds(&mut self, now: Duration) {
         if self.release <= now {
             for limit in self.limiter.open() {
@@ -336,8 +348,8 @@ impl Dispatcher {
         }
     }
 
-    /// Delivers the next job of an audience if it is due, and returns its size. Without a stream, or at the limit of
-    /// its actor type, the queue becomes ready again when that has changed.
+    /// Delivers the first job of an audience if it is due, and returns its size in bytes. Returns `None` if nothing was
+    /// delivered. A queue that lacks a stream, or is at the limit of its actor type, is woken again when that changes.
     fn deliver_next(&mut self, audience: &Audience) -> Option<usize> {
         let Some(stream) = self.streams.next(audience) else {
             if self.streams.has_any(audience) {
@@ -360,7 +372,7 @@ impl Dispatcher {
             return None;
         }
         let job = self.queues.take_due(audience, self.clock)?;
-        // The clock of the last leader may have been ahead.
+        // Hold back even a job that has only just become due: the clock of the previous leader may have been ahead.
         if self.limiter.is_closed() && !self.fresh.contains(&job.trigger()) {
             self.held_size += job.spec.inline_size();
             self.held.insert(job.trigger(), job);
@@ -413,7 +425,8 @@ impl Dispatcher {
         (!is_stale).then_some(job)
     }
 
-    /// A delivery of this audience has ended. The others of its namespace wait until there is room for several.
+    /// Wakes queues that were at the limit of deliveries in flight, after a delivery of `audience` has ended. Its own
+    /// queue is woken at once. The others of its namespace wait until the namespace is down to 90 % of its limit.
     fn wake_crowded(&mut self, audience: &Audience) {
         let Some(crowded) = self.crowded.get_mut(&audience.namespace) else { return };
         let has_room = self.deliveries.count_of(audience).1 <= self.most_under_way / 5 * 9;
@@ -426,8 +439,8 @@ impl Dispatcher {
         }
     }
 
-    /// Admits the next job that waits for a limit. If there is still room when that job is delivered, the delivery
-    /// admits another one.
+    /// Moves the first job that waits at `limit` back to its queue, if the limit has room. Jobs are admitted one at a
+    /// time: delivering that job admits the next one if there is still room.
     fn admit_next(&mut self, limit: &LimitKey) {
         if let Some(job) = self.limiter.next(limit) {
             self.queues.insert(job);
@@ -436,7 +449,7 @@ impl Dispatcher {
         self.queues.wake(&limit.audience);
     }
 
-    /// Returns unfinished deliveries to the queues, for other streams.
+    /// Ends deliveries that will get no result, and queues their jobs again for other streams.
     fn take_back<'a>(&mut self, triggers: impl IntoIterator<Item = &'a Trigger>) {
         for trigger in triggers {
             if let Some(job) = self.finish(trigger) {
@@ -447,7 +460,8 @@ impl Dispatcher {
         }
     }
 
-    /// Ends a delivery that has a result.
+    /// Ends a delivery with its result, and proposes the record that moves the job to its next tick or retry, or
+    /// deletes it.
     fn settle(&mut self, trigger: &Trigger, outcome: Outcome) {
         let Some(job) = self.finish(trigger) else { return };
         let suspended = Progress::parked(job.progress.counter.next(job.progress.tick));
@@ -462,7 +476,7 @@ impl Dispatcher {
     }
 
     fn apply(&mut self, Change { before, after }: Change) {
-        // An import may repeat the progress that a job has.
+        // An import may write the progress that a job already has. Nothing changes then.
         if let (Some(before), Some(after)) = (&before, &after)
             && before.trigger() == after.trigger()
             && !self.resting.contains(&after.trigger())
@@ -472,8 +486,8 @@ impl Dispatcher {
         let waited = before.filter(|job| self.forget(job)).map(|job| job.version);
         let Some(job) = after else { return };
         self.commands.extend(parked(&job));
-        // If it waited, an earlier leadership settled it. A later one may have delivered it again, on a stream that was
-        // not reported yet.
+        // If this version of the job was still waiting here, its result comes from an earlier leadership. Another
+        // leader may since have delivered it again, on a stream that was not reported yet, so it is not fresh.
         if self.limiter.is_closed() && waited != Some(job.version) {
             self.fresh.insert(job.trigger());
         }
@@ -484,7 +498,7 @@ impl Dispatcher {
         self.trim(&audience);
     }
 
-    /// Adds a job that is certainly not under way.
+    /// Queues a job that is known not to be in flight anywhere, so that a new leader need not hold it back.
     fn insert_fresh(&mut self, job: Arc<Job>) {
         if self.limiter.is_closed() {
             self.fresh.insert(job.trigger());
@@ -492,7 +506,8 @@ impl Dispatcher {
         self.queues.insert(job);
     }
 
-    /// Forgets a job that has changed. Returns whether it waited, here or on the disk.
+    /// Forgets the previous state of a job that has changed in the log. Returns true if the job was waiting, in memory
+    /// or on disk, and false if it was in flight or had a result.
     fn forget(&mut self, job: &Job) -> bool {
         self.windows.forget(job);
         let (has_result, is_under_way) =
@@ -537,7 +552,7 @@ impl Dispatcher {
                 self.start(Delivery { job, stream, is_stale });
             }
         }
-        // The other deliveries did not reach the stream.
+        // Deliveries that the replica has not reported never reached the stream.
         self.take_back(&unconfirmed);
         self.close_windows(&former);
         watch.audiences.iter().for_each(|audience| self.plan_read(audience));
@@ -558,7 +573,8 @@ impl Dispatcher {
         self.close_windows(&stream.watch);
     }
 
-    /// Forgets the jobs that have lost their last stream.
+    /// Removes an ended stream from the windows of its audiences. An audience that has no stream left drops its jobs
+    /// from memory.
     fn close_windows(&mut self, watch: &Watch) {
         for audience in &watch.audiences {
             if self.windows.close(audience) {
@@ -576,13 +592,15 @@ impl Dispatcher {
     }
 }
 
-/// Whether an import has delayed the job, because its finished ticks may still come.
+/// Whether the job looks like an imported one whose counter of finished ticks may still arrive. An import marks such a
+/// job by making it due later than its tick.
 fn awaits_counter(job: &Job) -> bool {
     let Progress { counter, tick, due } = job.progress;
     counter == Counter::default() && due > tick
 }
 
-/// Reports a stored job that is never delivered, because its schedule cannot be parsed.
+/// Returns the command that reports a *parked* job: one that is stored but never delivered, because its schedule cannot
+/// be parsed. Returns `None` for other jobs.
 fn parked(job: &Arc<Job>) -> Option<Command> {
     let schedule = job.spec.plan.request.schedule.as_ref().filter(|_| job.progress.due == Timestamp::MAX)?;
     let error = Schedule::parse(schedule).err()?;

@@ -1,4 +1,4 @@
-//! Inputs and outputs of the dispatcher.
+//! Inputs and outputs of the dispatcher, the leader's state machine that decides which job is delivered when.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,7 +13,8 @@ use schedule::ScheduleError;
 /// An input of the dispatcher.
 #[derive(Clone, Debug)]
 pub enum Event {
-    /// The answer to [`Command::Read`]. All changes that led to these jobs must have come before.
+    /// The result of a [`Command::Read`]. Every log change that the read has seen must be passed to the dispatcher
+    /// before this event.
     Read(Portion),
     /// `dapr scheduler import` has stored something, and may store more.
     Importing,
@@ -23,30 +24,32 @@ pub enum Event {
     Opened {
         stream: StreamId,
         watch: Arc<Watch>,
-        /// The sidecar does not read, or the replica is about to stop: no deliveries before [`Event::Reading`].
+        /// If set, the stream gets no deliveries before [`Event::Reading`], because its sidecar does not read or its
+        /// replica is about to stop.
         is_paused: bool,
-        /// Unfinished deliveries, each with the job as it was then; none on a new stream.
+        /// The deliveries in flight on the stream, each with the job as it was when delivered. Empty for a new stream.
         under_way: Vec<Arc<Job>>,
-        /// Those of them whose jobs have changed since; see [`Event::compared_with`].
+        /// The deliveries in `under_way` whose jobs have changed since; see [`Event::compared_with`].
         outdated: BTreeSet<Trigger>,
     },
     /// The sidecar reported the result of a delivery.
     Answered { trigger: Trigger, outcome: Outcome },
-    /// The sidecar does not read the stream.
+    /// The sidecar has stopped reading the stream, which gets no more deliveries for now.
     Stalled {
         stream: StreamId,
-        /// Deliveries that were not written to it and never will be.
+        /// Deliveries that were queued for the stream, but were taken back before they were sent.
         unwritten: Vec<Trigger>,
     },
     /// The sidecar reads the stream again.
     Reading { stream: StreamId },
     /// The stream is closed, so its unfinished deliveries get no results.
     Closed { stream: StreamId },
-    /// A replica has connected to the leader and will report these streams. All others that it had are closed.
+    /// A replica has connected to the leader, and will report these streams. Any other stream that it had before is
+    /// closed.
     ReplicaConnected { replica: u64, streams: BTreeSet<StreamId> },
     /// The connection of a replica is lost. Its streams may still be open.
     ReplicaLost { replica: u64 },
-    /// Too many deliveries wait on the connection of a replica: it gets no more for now.
+    /// Too many deliveries are queued on the leader's connection to a replica, so that replica gets no more for now.
     ReplicaCongested { replica: u64 },
     /// The connection of a replica has room again.
     CongestionEnded { replica: u64 },
@@ -57,12 +60,14 @@ pub enum Event {
 }
 
 impl Event {
-    /// A stream whose unfinished deliveries were not compared with the stored jobs yet.
+    /// Builds an `Opened` event in which no delivery is marked as outdated. Use `compared_with` to find the outdated
+    /// ones.
     pub fn opened(stream: StreamId, watch: Arc<Watch>, is_paused: bool, under_way: Vec<Arc<Job>>) -> Self {
         Self::Opened { stream, watch, is_paused, under_way, outdated: BTreeSet::new() }
     }
 
-    /// Replaces the unfinished deliveries of a stream by the leader's jobs, or marks them as outdated.
+    /// Checks the deliveries of an `Opened` event against the stored jobs. Each current one gets the leader's copy of
+    /// its job, and the others are marked as outdated. Other events are returned unchanged.
     #[must_use]
     pub fn compared_with(mut self, jobs: &JobView) -> Self {
         if let Self::Opened { under_way, outdated, .. } = &mut self {
@@ -83,20 +88,22 @@ pub enum Command {
     /// Send a job to a sidecar.
     Deliver {
         stream: StreamId,
-        /// The result of the sidecar is for its [`Job::trigger`]. It may be a [stub](Job::stub).
+        /// The job, possibly as a [stub](Job::stub) without its content. The sidecar's result refers to its
+        /// [`Job::trigger`].
         job: Arc<Job>,
     },
-    /// Read the next jobs of an audience, and answer with [`Event::Read`].
+    /// Read the next jobs of an app or actor type from disk, and answer with [`Event::Read`].
     Read(Read),
-    /// Replicate a record. Repeat it until it is applied or the leadership ends: the job rests until then. With the
-    /// bytes of the row that it writes again.
+    /// Replicate a record, and retry until it is applied or the leadership ends. Until then its job is not delivered
+    /// again. The number is the size in bytes of the stored job that applying the record rewrites.
     Propose(JobRecord, usize),
-    /// The last attempt at a tick has failed. The job may be a [stub](Job::stub).
+    /// Report that a tick is given up, because its last attempt has failed. The job may be a [stub](Job::stub) without
+    /// its content.
     GaveUp {
         job: Arc<Job>,
-        /// No tick follows.
+        /// Whether this was the job's last tick.
         was_last: bool,
     },
-    /// The job is not delivered any more, because its schedule cannot be parsed.
+    /// Report that the job stays stored but is no longer delivered, because its schedule cannot be parsed.
     Parked { job: Arc<Job>, error: ScheduleError },
 }

@@ -1,20 +1,20 @@
-//! A queue in which flows take turns.
+//! A queue that serves several flows fairly, so that a busy namespace cannot starve the others.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-/// Items of several flows, for example of namespaces. A flow with many items waits longer for each of them and delays
-/// the others by one item at a time. Items of one flow keep their order.
+/// A queue of items that each belong to a flow, such as a namespace. A flow with many items waits longer for each of
+/// them, and delays the other flows by only one item at a time. Items of one flow keep their order.
 ///
-/// This is start-time fair queueing. Its virtual time is measured in cost: an item starts when the last one of its flow
-/// ends, but not before the current virtual time.
+/// This is start-time fair queueing. Virtual time is measured in cost: an item starts when the previous item of its
+/// flow ends, but not before the current virtual time.
 #[derive(Debug)]
 pub struct FairQueue<T> {
-    /// By their start in virtual time, then by arrival.
+    /// The waiting items, keyed by their virtual start time and then by their arrival number.
     items: BTreeMap<(u64, u64), T>,
     /// When the last item of each flow ends, in virtual time.
     ends: HashMap<Arc<str>, u64>,
-    /// The start of the item that was taken last.
+    /// The virtual start time of the item that was popped last.
     virtual_time: u64,
     arrivals: u64,
 }
@@ -49,7 +49,7 @@ impl<T> FairQueue<T> {
         self.items.first_key_value().map(|(_, item)| item)
     }
 
-    /// The cost of the waiting items of a flow, and perhaps of its item that was taken last.
+    /// The total cost of the waiting items of a flow. It may still include the flow's most recently popped item.
     pub fn backlog(&self, flow: &str) -> u64 {
         self.ends.get(flow).map_or(0, |end| end.saturating_sub(self.virtual_time))
     }

@@ -1,4 +1,5 @@
-//! Remembers the jobs whose last attempt has failed. Nothing else is left of one that was due only once.
+//! Remembers the jobs whose last delivery attempt has failed, so that `kubectl dapr jobs` can list them. A job that was
+//! due only once is deleted at that point, so this is the only trace of it.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -8,12 +9,14 @@ use jiff::{SignedDuration, Timestamp};
 use crate::core::model::job::{Job, Version};
 use crate::core::model::key::Target;
 
+/// How long after its last failure a job is listed.
 const KEPT_FOR: SignedDuration = SignedDuration::from_hours(24);
-/// The most jobs of one namespace, and of all. The namespace with the most loses its oldest first.
+/// Maximum number of remembered jobs per namespace. The oldest is dropped first.
 const MAX_EACH: usize = 200;
+/// Maximum number of remembered jobs in total. Above it, the namespace with the most entries loses its oldest.
 const MOST: usize = 2_000;
 
-/// The last tick of a job that was given up.
+/// The most recent tick of a job that was given up, which means that its last allowed attempt failed.
 #[derive(Clone, Debug)]
 pub struct GivenUpTick {
     pub key: Arc<str>,
@@ -23,15 +26,16 @@ pub struct GivenUpTick {
     version: Version,
     pub last_failure: Timestamp,
     pub attempts: u32,
-    /// Ticks that were given up one after the other, including this one.
+    /// Number of consecutive ticks that were given up, including this one.
     pub in_a_row: u32,
+    /// Number of the job's ticks that have succeeded or were given up, including this one.
     pub finished_ticks: u32,
-    /// No tick follows.
+    /// Whether this was the job's last tick, so that the job is gone.
     pub was_last: bool,
 }
 
 impl GivenUpTick {
-    /// `job`: as it was before its last attempt.
+    /// Describes a tick that was given up at `now`. `job` is the job's state before the last attempt.
     pub fn new(job: &Job, app_id: String, was_last: bool, now: Timestamp) -> Self {
         let counter = job.progress.counter;
         Self {
@@ -48,7 +52,7 @@ impl GivenUpTick {
     }
 }
 
-/// By namespace, the oldest first.
+/// The latest given-up tick of each job, grouped by namespace and ordered from oldest to newest.
 #[derive(Debug, Default)]
 pub struct GivenUp(BTreeMap<Arc<str>, VecDeque<GivenUpTick>>);
 
@@ -73,7 +77,7 @@ impl GivenUp {
         }
     }
 
-    /// Those whose keys begin with one of the prefixes, the latest first.
+    /// Returns the unexpired entries whose job keys begin with one of `prefixes`, the latest first.
     pub fn list(&self, prefixes: &[String], now: Timestamp) -> Vec<GivenUpTick> {
         let is_wanted = |tick: &&GivenUpTick| {
             now.duration_since(tick.last_failure) < KEPT_FOR

@@ -1,8 +1,9 @@
-//! Jobs that wait for their time, for a stream, or for the limit of their actor type.
+//! The leader's queues of jobs that wait for their due time, for a stream, or for the concurrency limit of their actor
+//! type.
 //!
-//! Each audience has its own queue. A queue becomes ready when its first job is due, and when a stream or a limit for
-//! which it may wait has changed. Namespaces take turns with their ready queues. So an app or a namespace with many due
-//! jobs delays others only by one delivery at a time.
+//! Each audience (an app or actor type) has its own queue. A queue is *ready* when the dispatcher should look at it:
+//! its first job is due, or a stream or limit that it may be waiting for has changed. Ready queues are served round
+//! robin by namespace, so an app or namespace with many due jobs delays others by only one delivery at a time.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::mem;
@@ -21,9 +22,9 @@ pub(in crate::core) type Queue = BTreeMap<Trigger, Arc<Job>>;
 #[derive(Debug, Default)]
 struct AudienceQueue {
     jobs: Queue,
-    /// Of `jobs`, in bytes.
+    /// Total size of `jobs`, in bytes.
     size: usize,
-    /// Key of its entry in `timers`.
+    /// When this queue becomes ready, which is also its key in `JobQueues::timers`.
     timer: Option<Timestamp>,
     is_ready: bool,
 }
@@ -40,7 +41,7 @@ impl AudienceQueue {
 #[derive(Debug, Default)]
 pub(in crate::core) struct JobQueues {
     queues: HashMap<Audience, AudienceQueue>,
-    /// Of the queues of each namespace, in bytes.
+    /// Total size of the queued jobs of each namespace, in bytes.
     sizes: HashMap<Arc<str>, usize>,
     /// When queues become ready.
     timers: BTreeSet<(Timestamp, Audience)>,
@@ -77,7 +78,7 @@ impl JobQueues {
         self.tidy(audience);
     }
 
-    /// Takes the last job of a queue, if the others have at least `most` bytes.
+    /// Removes and returns the latest job of a queue, if the remaining jobs still add up to at least `most` bytes.
     pub fn take_excess(&mut self, audience: &Audience, most: usize) -> Option<Arc<Job>> {
         let queue = self.queues.get_mut(audience).filter(|queue| queue.size > most)?;
         let last = queue.jobs.last_key_value().filter(|(_, job)| queue.size - job.spec.inline_size() >= most);
@@ -110,7 +111,7 @@ impl JobQueues {
         self.timers.insert((due, audience.clone()));
     }
 
-    /// Makes a queue ready now, because something changed for it.
+    /// Marks a queue as ready now, for example because a stream or a limit has become available.
     pub fn wake(&mut self, audience: &Audience) {
         let Some(queue) = self.queues.get_mut(audience) else { return };
         if !mem::replace(&mut queue.is_ready, true) {
@@ -118,8 +119,8 @@ impl JobQueues {
         }
     }
 
-    /// The audience of the next ready queue. The queue is not ready again until one of its jobs is taken, or until
-    /// [`Self::wake`].
+    /// Returns the audience of the next ready queue, and clears its ready mark. The caller must then call `take_due`,
+    /// or [`Self::wake`] once the obstacle is gone, for the queue to become ready again.
     pub fn next(&mut self, now: Timestamp) -> Option<Audience> {
         while self.timers.first().is_some_and(|(at, _)| *at <= now)
             && let Some((_, audience)) = self.timers.pop_first()
@@ -150,7 +151,7 @@ impl JobQueues {
         due
     }
 
-    /// Forgets a queue without jobs. A ready one is forgotten when [`Self::next`] returns it.
+    /// Removes the audience's queue if it is empty. A ready queue is removed only when [`Self::next`] returns it.
     fn tidy(&mut self, audience: &Audience) {
         let is_over = |queue: &AudienceQueue| queue.jobs.is_empty() && !queue.is_ready;
         if self.queues.get(audience).is_some_and(is_over)
@@ -160,7 +161,7 @@ impl JobQueues {
         }
     }
 
-    /// When the next queue is ready; in the past if there is one already.
+    /// When the next queue becomes ready. The time is in the past if one is ready already.
     pub fn next_at(&self) -> Option<Timestamp> {
         if self.ready.is_empty() { self.timers.first().map(|(at, _)| *at) } else { Some(Timestamp::MIN) }
     }
@@ -175,7 +176,8 @@ impl JobQueues {
         self.queues.values().flat_map(|queue| queue.jobs.values())
     }
 
-    /// A job whose queue never becomes ready although its audience could be served.
+    /// Detects a lost wake-up, for the invariant checks. Returns the first job of a queue that is neither ready nor has
+    /// a timely timer, although `is_served` says that its audience can receive jobs.
     pub fn forgotten(&self, is_served: impl Fn(&Audience) -> bool) -> Option<Version> {
         self.queues.iter().find_map(|(audience, queue)| {
             let (first, _) = queue.jobs.first_key_value()?;

@@ -1,8 +1,10 @@
-//! Concurrency limits. Reminders under way are counted for their actor type and for their concurrency key.
+//! Enforces the concurrency limits that sidecars declare. Each reminder in flight counts against its actor type, and
+//! against its concurrency key, which is the name of its workflow or activity.
 //!
-//! While the limit of an actor type is reached, its jobs wait in their [queue](super::job_queues). A job whose
-//! concurrency key has reached its limit waits here, so that it does not delay jobs with other keys. Only the first
-//! ones wait as stubs. Of the others just the triggers are in memory, and they are read again when their turn comes.
+//! While an actor type is at its limit, its jobs stay in their [queue](super::job_queues). A job whose concurrency key
+//! is at its limit waits here instead, so that it does not block jobs with other keys. The first waiting jobs are kept
+//! as stubs, without large content. For the rest, only their ids (triggers) are kept, and the jobs are read from disk
+//! again when they near the front.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -17,10 +19,11 @@ use crate::core::model::key::{Audience, Recipients};
 use crate::core::state::job_view::{Limited, Portion, Read};
 use crate::core::state::sizes::subtract;
 
-/// Jobs that wait for one limit as stubs. More are read when half of them have started.
+/// Maximum number of jobs per limit that wait in memory as stubs. More are read from disk when half of them have
+/// started.
 const HEAD: usize = 64;
 
-/// What a limit counts: the reminders of an actor type, or only those with a concurrency key.
+/// Identifies a limit. It covers all reminders of an actor type, or only those with one concurrency key.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(in crate::core) struct LimitKey {
     pub audience: Audience,
@@ -37,7 +40,8 @@ impl LimitKey {
         Self { audience: job.spec.target.audience.clone(), concurrency_key: job.spec.concurrency_key.clone() }
     }
 
-    /// All limits that count a job. Jobs of apps have none.
+    /// The limits that a job counts against: that of its actor type, and that of its concurrency key if it has one.
+    /// Jobs of apps count against none.
     pub fn all(spec: &Spec) -> impl Iterator<Item = Self> {
         let audience = spec.target.audience.clone();
         let count = if matches!(audience.recipients, Recipients::ActorType(_)) { 2 } else { 0 };
@@ -52,16 +56,18 @@ impl From<&Limit> for LimitKey {
     }
 }
 
+/// The declared values of one limit, its deliveries in flight, and the jobs that wait for it.
 #[derive(Debug, Default)]
 struct Usage {
-    /// How many streams declare each limit. The lowest one counts: while a limit is changed, sidecars differ.
+    /// Each declared value of the limit, with the number of streams that declare it. Sidecars differ while a limit is
+    /// being changed, and then the lowest value applies.
     limits: BTreeMap<u32, usize>,
     under_way: usize,
     waiting: Queue,
-    /// The jobs that come after those in `waiting`.
+    /// The triggers of further waiting jobs, which come after those in `waiting`.
     overflow: BTreeSet<Trigger>,
     is_reading: bool,
-    /// When the limit was reached last.
+    /// When a delivery last ended while the limit was reached. A job that was due before then counts as throttled.
     full_until: Option<Timestamp>,
     throttled: u64,
 }
@@ -76,12 +82,12 @@ impl Usage {
     }
 }
 
-/// The state of a concurrency limit.
+/// The state of a concurrency limit, for metrics.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LimitState {
-    /// The actor type. For the limit of a concurrency key, a colon and the key follow.
+    /// The actor type, or `TYPE:KEY` for the limit of a concurrency key.
     pub name: String,
-    /// Number of counted deliveries under way.
+    /// Number of deliveries in flight that count against the limit.
     pub under_way: usize,
     /// Number of due jobs that wait because of the limit.
     pub waiting: usize,
@@ -92,14 +98,14 @@ pub struct LimitState {
 #[derive(Debug, Default)]
 pub(in crate::core) struct Limiter {
     usage: BTreeMap<LimitKey, Usage>,
-    /// Number of the waiting jobs.
+    /// Number of jobs that wait here, for each actor type.
     sizes: HashMap<Audience, usize>,
-    /// No limited job may start, because it is not known yet how many are under way.
+    /// While set, no job with a limit may start, because a new leader does not know yet how many are in flight.
     is_closed: bool,
 }
 
 impl Limiter {
-    /// Lets no limited job start before [`Self::open`].
+    /// Creates a limiter that lets no job with a limit start until [`Self::open`] is called.
     pub fn closed() -> Self {
         Self { is_closed: true, ..Self::default() }
     }
@@ -108,7 +114,8 @@ impl Limiter {
         self.is_closed
     }
 
-    /// Lets limited jobs start, and returns the limits for which some may wait.
+    /// Lets jobs with a limit start. Returns all known limits, so that the caller can admit their waiting jobs, or none
+    /// if the limiter was already open.
     pub fn open(&mut self) -> Vec<LimitKey> {
         if mem::take(&mut self.is_closed) { self.usage.keys().cloned().collect() } else { Vec::new() }
     }
@@ -120,7 +127,8 @@ impl Limiter {
         }
     }
 
-    /// Removes the limits of a stream. [`Self::next`] then returns what may start.
+    /// Removes the limits that a stream has declared. Call [`Self::next`] afterwards, because waiting jobs may now
+    /// start.
     pub fn remove_limits(&mut self, watch: &Watch) {
         for limit in &watch.limits {
             let key = LimitKey::from(limit);
@@ -172,7 +180,8 @@ impl Limiter {
         }
     }
 
-    /// Asks for the next jobs of a limit, if few of them are in memory.
+    /// Returns a request to read the next waiting jobs of a limit from disk, if at most half of `HEAD` are left in
+    /// memory and no read is in progress.
     pub fn plan_read(&mut self, key: &LimitKey) -> Option<Read> {
         let usage = self.usage.get_mut(key).filter(|usage| !usage.is_reading && usage.waiting.len() <= HEAD / 2)?;
         let from = *usage.overflow.first()?;
@@ -182,19 +191,19 @@ impl Limiter {
         Some(Read { audience: key.audience.clone(), number: 0, from, until: Timestamp::MAX, most: usize::MAX, only })
     }
 
-    /// Takes the answer to [`Self::plan_read`]. Returns its limit.
+    /// Takes the result of a read from [`Self::plan_read`]. Returns the limit that the read was for.
     pub fn received(&mut self, Portion { read, jobs, .. }: Portion) -> Option<LimitKey> {
         let key = LimitKey { audience: read.audience, concurrency_key: read.only?.concurrency_key };
         let usage = self.usage.get_mut(&key)?;
         usage.is_reading = false;
-        // Those that have changed meanwhile are in `overflow` no more.
+        // Jobs that have changed meanwhile are no longer in `overflow`, and are skipped.
         for job in jobs.into_iter().filter(|job| usage.overflow.remove(&job.trigger())) {
             usage.waiting.insert(job.trigger(), job);
         }
         Some(key)
     }
 
-    /// Number of the waiting jobs of an audience.
+    /// Number of jobs of an actor type that wait for one of its concurrency keys.
     pub fn size(&self, audience: &Audience) -> usize {
         self.sizes.get(audience).copied().unwrap_or_default()
     }
@@ -225,7 +234,7 @@ impl Limiter {
         }
     }
 
-    /// The first job that waits for a limit, if there is room again.
+    /// Removes and returns the first job that waits for a limit, if the limit has room.
     pub fn next(&mut self, key: &LimitKey) -> Option<Arc<Job>> {
         if !self.has_room(key) {
             return None;
@@ -243,7 +252,8 @@ impl Limiter {
         }
     }
 
-    /// All limits. `due` counts the jobs of an actor type that wait in their queue.
+    /// Returns the state of each declared limit. `due` must return the number of due jobs in the queue of an actor
+    /// type.
     pub fn states(&self, due: impl Fn(&Audience) -> usize) -> Vec<LimitState> {
         let limited = self.usage.iter().filter(|(_, usage)| !usage.limits.is_empty());
         let state = |(LimitKey { audience, concurrency_key }, usage): (&LimitKey, &Usage)| {

@@ -1,39 +1,40 @@
-//! Detects whether a sidecar reads its stream.
+//! Detects when a sidecar stops reading its job stream, and when it resumes.
 
 use std::mem;
 use std::time::Duration;
 
-/// If a connection takes no delivery for this time while some wait, the sidecar does not read.
+/// A sidecar counts as stalled if deliveries are queued for it and its connection takes none for this long.
 const STALLED_AFTER: Duration = Duration::from_secs(1);
 
-/// The queue between this replica and the connection of a sidecar.
+/// The state of the queue of deliveries for one sidecar's stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum QueueState {
     /// The connection has taken all deliveries and waits for more.
     Empty,
-    /// Deliveries wait. The number counts those that the connection has taken.
+    /// Deliveries are queued. Holds the total number that the connection has taken so far, which shows whether it makes
+    /// progress.
     Waiting(u64),
 }
 
-/// Whether the sidecar reads.
+/// The detector's verdict on whether the sidecar reads its stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReadState {
     /// The connection has taken all deliveries.
     Idle,
     /// The connection has taken all deliveries after it was stalled.
     Resumed,
-    /// The connection may still take the deliveries that wait.
+    /// Deliveries are queued, but the connection does not count as stalled yet.
     Busy,
-    /// The sidecar does not read, so waiting deliveries go to other streams. This is returned repeatedly, because the
-    /// leader sends deliveries until it learns of it.
+    /// The sidecar does not read, so its queued deliveries should go to other streams. This is returned at every check
+    /// while the stall lasts, because the leader keeps sending deliveries until it learns of it.
     Stalled,
 }
 
-/// Watches one connection. Times are uptimes.
+/// Watches the queue of one stream for progress. Times are process uptimes.
 #[derive(Debug)]
 pub struct StallDetector {
     queue: QueueState,
-    /// When the queue got this state.
+    /// When `queue` last changed.
     since: Duration,
     is_stalled: bool,
 }

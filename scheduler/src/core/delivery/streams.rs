@@ -1,4 +1,7 @@
-//! The streams of all replicas, and which of them gets the next delivery.
+//! The leader's view of the job streams on all replicas, and the choice of the stream for each delivery.
+//!
+//! The streams of an audience (an app or actor type) get its jobs round robin. A reminder goes straight to the host
+//! that owns its actor, if the leader can work out which one that is.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::{Bound, RangeInclusive};
@@ -11,7 +14,8 @@ use crate::core::cluster::authority::{Authority, HostList};
 use crate::core::model::job::Trigger;
 use crate::core::model::key::{Audience, Recipients, Target};
 
-/// With more hosts, finding the owner of an actor would delay other jobs for too long.
+/// Maximum number of hosts of an actor type for which the owner of an actor is computed. With more, the search would
+/// delay other jobs for too long, and reminders are distributed round robin.
 const MAX_HOSTS: usize = 1024;
 
 /// Identifies a stream in the cluster.
@@ -23,22 +27,23 @@ pub struct StreamId {
     pub number: u64,
 }
 
-/// Limits how many jobs of an audience are under way at the same time.
+/// A concurrency limit that a sidecar declares: how many reminders of an actor type may be in flight at once.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Limit {
     pub audience: Audience,
     /// If given, the limit only counts jobs with this key.
     pub concurrency_key: Option<Arc<str>>,
-    /// For all streams of all replicas together.
+    /// Maximum number of deliveries in flight, on all streams of all replicas together.
     pub most: u32,
 }
 
-/// What a sidecar accepts on a stream.
+/// A stream's subscription: the app and actor types whose jobs the sidecar accepts, and the concurrency limits that it
+/// declares.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Watch {
     pub audiences: Vec<Audience>,
     pub limits: Vec<Limit>,
-    /// Where the sidecar hosts actors. Those before 1.19 do not tell.
+    /// The address under which the sidecar hosts actors. Sidecars before Dapr 1.19 do not send it.
     pub actor_address: Option<Arc<str>>,
 }
 
@@ -47,15 +52,16 @@ pub(in crate::core) struct Stream {
     pub watch: Arc<Watch>,
     pub under_way: BTreeSet<Trigger>,
     is_paused: bool,
-    /// The uptime from which it counts as ended, unless its replica reports it again.
+    /// Set while the stream's replica is unreachable: the uptime from which the stream counts as closed, unless the
+    /// replica reports it again.
     lost_until: Option<Duration>,
 }
 
-/// Streams that take jobs one after another.
+/// A set of streams that get deliveries in rotation.
 #[derive(Debug, Default)]
 struct RoundRobin {
     streams: BTreeSet<StreamId>,
-    /// The one that got the last delivery.
+    /// The stream that got the last delivery.
     last: Option<StreamId>,
 }
 
@@ -76,11 +82,11 @@ impl RoundRobin {
     }
 }
 
-/// The streams that take the jobs of an audience now.
+/// The active consumers of one audience: its streams that are neither paused nor lost.
 #[derive(Debug, Default)]
 struct Takers {
     all: RoundRobin,
-    /// For an actor type: those with an address, by address.
+    /// For an actor type: the streams that have an actor address, grouped by that address.
     hosts: BTreeMap<Arc<str>, (Arc<ActorHost>, RoundRobin)>,
     /// Number of the streams in `hosts`.
     addressed: usize,
@@ -89,12 +95,13 @@ struct Takers {
 #[derive(Debug, Default)]
 pub(in crate::core) struct Streams {
     open: BTreeMap<StreamId, Stream>,
+    /// The active consumers of each audience. An audience without any has no entry.
     orders: HashMap<Audience, Takers>,
-    /// With the number of streams that name each.
+    /// The actor hosts by address, each with the number of open streams that name it.
     hosts: HashMap<Arc<str>, (Arc<ActorHost>, usize)>,
-    /// Tells by which hash the actors of a namespace are placed.
+    /// The list of replicas, which says whether a namespace places its actors by the ring or by rendezvous hashing.
     list: HostList,
-    /// Replicas that get no deliveries for now.
+    /// Replicas whose connection to the leader is congested. Their streams are skipped.
     congested: BTreeSet<u64>,
 }
 
@@ -129,7 +136,7 @@ impl Streams {
         Some(stream)
     }
 
-    /// Lets a stream take its turns if it takes jobs now, and no turns otherwise.
+    /// Adds the stream to the round robin of each of its audiences, or removes it while it is paused or lost.
     fn update_order(&mut self, id: StreamId) {
         let Some(stream) = self.open.get(&id) else { return };
         for audience in &stream.watch.audiences {
@@ -156,7 +163,7 @@ impl Streams {
         }
     }
 
-    /// Allows deliveries to a stream. Returns what it accepts.
+    /// Allows deliveries to a stream again. Returns its subscription, or `None` if the stream is unknown.
     pub fn resume(&mut self, id: StreamId) -> Option<Arc<Watch>> {
         let stream = self.open.get_mut(&id)?;
         stream.is_paused = false;
@@ -179,12 +186,13 @@ impl Streams {
         }
     }
 
-    /// The stream whose turn it is for an audience.
+    /// The next stream in the round robin of an audience, skipping congested replicas. This does not advance the round
+    /// robin.
     pub fn next(&self, audience: &Audience) -> Option<StreamId> {
         self.orders.get(audience)?.all.next(&self.congested)
     }
 
-    /// Whether there are streams for an audience, also at congested replicas.
+    /// Whether an audience has any stream that is neither paused nor lost, even if its replica is congested.
     pub fn has_any(&self, audience: &Audience) -> bool {
         self.orders.contains_key(audience)
     }
@@ -201,8 +209,10 @@ impl Streams {
         }
     }
 
-    /// Returns the stream that gets a job: one of the host that owns its actor, or else `next`. Any other host would
-    /// forward the reminder. Records the choice, so that the next job goes to another stream.
+    /// Chooses the stream for a job, and advances the round robin.
+    ///
+    /// A reminder goes to a stream of the host that owns its actor, because any other host would have to forward it. If
+    /// the owner is unknown or congested, the job goes to `next`, the regular choice of the round robin.
     pub fn take_turn(&mut self, target: &Target, next: StreamId) -> StreamId {
         let Some(Takers { all, hosts, addressed }) = self.orders.get_mut(&target.audience) else { return next };
         if (2..=MAX_HOSTS).contains(&hosts.len()) && *addressed == all.streams.len() {
@@ -219,8 +229,9 @@ impl Streams {
         *all.last.insert(next)
     }
 
-    /// Stops deliveries to the streams of a replica until it reports them again, and returns them. They may stay open
-    /// for a while after each loss of the connection, so the last loss counts.
+    /// Marks the streams of an unreachable replica as lost, and returns them. They get no deliveries until the replica
+    /// reports them again, and count as closed from the uptime `until`. The streams may stay open for a while after
+    /// each loss of the connection, so a later loss replaces that deadline.
     pub fn lose(&mut self, replica: u64, until: Duration) -> BTreeSet<StreamId> {
         self.congested.remove(&replica);
         let lost = self.of_replica(replica);
@@ -237,6 +248,7 @@ impl Streams {
         self.open.range(ids_of(replica)).map(|(id, _)| *id).collect()
     }
 
+    /// Whether the stream is still lost with the deadline `until`, and so was neither reported nor lost again since.
     pub fn is_lost(&self, id: StreamId, until: Duration) -> bool {
         self.open.get(&id).is_some_and(|stream| stream.lost_until == Some(until))
     }
@@ -246,6 +258,7 @@ impl Streams {
     }
 }
 
+/// Removes a stream from the active consumers of an audience.
 fn leave(orders: &mut HashMap<Audience, Takers>, audience: &Audience, id: StreamId, watch: &Watch) {
     let Some(Takers { all, hosts, addressed }) = orders.get_mut(audience) else { return };
     all.streams.remove(&id);

@@ -1,4 +1,5 @@
-//! Counts due jobs that no sidecar can take. They stay on the disk, so the dispatcher does not know them.
+//! Counts, for metrics, the due jobs of each audience (an app or actor type) that has no connected sidecar. These jobs
+//! are not loaded from disk, so the dispatcher does not know them.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -8,11 +9,14 @@ use crate::core::model::key::{Audience, Recipients};
 use crate::core::model::reserved_types::app_of_workflows;
 use crate::core::state::job_view::JobView;
 
-/// Largest number of jobs that are counted for an audience, and for all together.
+/// Maximum number of due jobs that are counted per audience.
 const MAX_EACH: usize = 10_000;
+/// Once this many jobs have been counted in one pass, the remaining audiences keep their previous counts.
 const MOST: usize = 100_000;
-/// The most apps and actor types that are reported for a namespace, and for all. Tenants choose their names.
+/// Maximum number of apps and actor types that are reported per namespace. It needs a limit because tenants choose the
+/// names.
 const NAMED_EACH: usize = 100;
+/// Maximum number of apps and actor types that are reported in total.
 const NAMED: usize = 2_000;
 
 /// Due jobs of an app, or due reminders of an actor type. The steps of workflows count as jobs of their app.
@@ -22,12 +26,13 @@ pub struct Waiting {
     pub jobs: usize,
 }
 
-/// The due jobs of each audience without a stream, at the last count.
+/// The number of due jobs of each audience without a stream, as of the last count.
 #[derive(Debug, Default)]
 pub struct Undelivered(HashMap<Audience, usize>);
 
 impl Undelivered {
-    /// Returns how many more jobs than at the last count are due for each of the `audiences`, which have no stream.
+    /// Counts the due jobs of `audiences`, which must be the ones without a stream. Returns the audiences whose count
+    /// has grown since the last call, each with the increase.
     pub fn count(&mut self, jobs: &JobView, audiences: Vec<Audience>, now: Timestamp) -> Vec<(Audience, usize)> {
         let (known, mut room, mut added) = (std::mem::take(&mut self.0), MOST, Vec::new());
         for audience in audiences {
@@ -42,7 +47,8 @@ impl Undelivered {
         added
     }
 
-    /// If there are too many, each namespace keeps those with the most jobs.
+    /// Returns the last counts, with workflow reminders added to their app, except those that only clean up old
+    /// workflows. If there are too many entries, each namespace keeps those with the most jobs.
     pub fn waiting(&self) -> Vec<Waiting> {
         let mut sums = BTreeMap::<Audience, usize>::new();
         for (audience, due) in self.0.iter().filter(|(_, due)| **due > 0) {

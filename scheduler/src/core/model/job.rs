@@ -1,4 +1,4 @@
-//! A stored job.
+//! A stored job: its fixed specification, its progress, and the ids of its versions and deliveries.
 
 use std::sync::Arc;
 
@@ -8,29 +8,31 @@ use super::key::Target;
 use super::plan::{Plan, Progress};
 use super::request::Request;
 
-/// Bytes of the times, counts and field tags of an encoded job at most.
+/// Upper bound on the bytes that times, counters and field tags add to an encoded job.
 const OVERHEAD: usize = 224;
 
-/// Content up to this size needs less memory than a copy of its job without it.
+/// A stub keeps content of up to this many bytes, because a copy of the job without it would need more memory than it
+/// saves.
 const KEPT_CONTENT: usize = 256;
 
-/// Content above this size is stored in parts, so that it delays no other job.
+/// Content above this many bytes is replicated and stored in parts, so that a large job does not delay the others.
 pub const MAX_INLINE: usize = 256 << 10;
-/// Size of each part but the last. Rows depend on it.
+/// Size in bytes of each part of an upload but the last. The layout of the stored rows depends on this value.
 pub const PART: usize = 512 << 10;
 
-/// Identifies the parts of one content.
+/// Identifies an upload: the content of one large job, which is stored in parts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct UploadId(pub u64);
 
-/// Content that is stored in parts.
+/// Refers to the content of a large job, which is stored in parts apart from the job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Upload {
     pub id: UploadId,
     pub size: usize,
 }
 
-/// Distinguishes a job from earlier ones with the same key. It is the same on all replicas.
+/// Identifies one stored instance of a job. Each job that is created or replaced gets the next higher version, which is
+/// the same on all replicas.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Version(pub u64);
 
@@ -45,7 +47,7 @@ pub struct Spec {
     pub plan: Plan,
     /// Payload and metadata. The core does not read them.
     pub content: Arc<[u8]>,
-    /// Where the content is, if it is not here.
+    /// Set for a large job whose content is stored in parts. `content` is then empty.
     pub upload: Option<Upload>,
 }
 
@@ -55,45 +57,45 @@ pub struct Job {
     pub spec: Arc<Spec>,
     pub version: Version,
     pub progress: Progress,
-    /// Bytes of content that a [stub](Job::stub) lacks.
+    /// If this is a [stub](Job::stub), the number of content bytes that were left out. Otherwise 0.
     pub omitted: usize,
 }
 
-/// Identifies a delivery of a job. Two are equal only if they are the same attempt at the same tick of the same
-/// version, so that a result that comes late or twice counts once.
+/// Identifies one delivery of a job, and orders deliveries by due time. Two triggers are equal only for the same
+/// attempt at the same tick of the same version, so a result that arrives late or twice counts once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Trigger {
-    /// When it is due.
+    /// When the delivery is due.
     pub due: Timestamp,
     pub version: Version,
-    /// Ticks before this one.
+    /// Number of finished ticks before this one.
     pub count: u32,
     /// Failed deliveries of this tick before this one.
     pub attempts: u32,
 }
 
 impl Trigger {
-    /// Comes before every delivery.
+    /// A lower bound that sorts before every real trigger.
     pub const FIRST: Self = Self::at(Timestamp::MIN, Version(0));
 
-    /// Comes before the deliveries of this version at this time, and after all earlier ones.
+    /// A lower bound for range scans: the smallest trigger with this due time and version.
     pub(in crate::core) const fn at(due: Timestamp, version: Version) -> Self {
         Self { due, version, count: 0, attempts: 0 }
     }
 }
 
 impl Spec {
-    /// The name in the request.
+    /// The job's name as the request gave it, which is its key without the prefix of its target.
     pub fn name(&self) -> &str {
         self.key.strip_prefix(&self.target.prefix()).unwrap_or(&self.key)
     }
 
-    /// Its part of the size limit of the store.
+    /// The bytes that the job counts against quotas, including content that is stored in parts.
     pub fn size(&self) -> usize {
         self.inline_size() + self.upload.map_or(0, |upload| upload.size)
     }
 
-    /// Its bytes when it is encoded, at most. Those of an upload do not count.
+    /// Upper bound on the encoded size in bytes, without content that is stored in parts.
     pub fn inline_size(&self) -> usize {
         let Request { schedule, due_time, ttl, .. } = &self.plan.request;
         let texts: usize = [schedule, due_time, ttl].into_iter().flatten().map(String::len).sum();
@@ -103,7 +105,9 @@ impl Spec {
 }
 
 impl Job {
-    /// The job without its content, which [`JobView::restored`](crate::core::JobView::restored) reads again.
+    /// Returns a *stub*: the job without its content, to save memory.
+    /// [`JobView::restored`](crate::core::JobView::restored) reads the content again. A job with very little content is
+    /// returned unchanged.
     pub fn stub(self: &Arc<Self>) -> Arc<Self> {
         if self.spec.content.len() <= KEPT_CONTENT {
             return self.clone();
@@ -112,12 +116,13 @@ impl Job {
         Arc::new(Self { spec: spec.into(), omitted: self.spec.content.len(), ..**self })
     }
 
-    /// Bytes of the job in a delivery or a row, even if this is a stub.
+    /// The size in bytes of the job in a delivery or a stored row. For a stub, this includes the omitted content.
     pub fn inline_size(&self) -> usize {
         self.spec.inline_size() + self.omitted
     }
 
-    /// The job without content, schedule and texts, for a delivery that is under way.
+    /// Returns a minimal copy that still identifies a delivery in flight. It lacks the content, and the texts of the
+    /// schedule, due time and TTL.
     pub fn emptied(&self) -> Arc<Self> {
         let Spec { key, target, concurrency_key, plan, content: _, upload: _ } = &*self.spec;
         let Request { repeats, failure_policy, .. } = plan.request;
@@ -138,7 +143,7 @@ impl Job {
         Trigger { due, version: self.version, count: counter.count, attempts: counter.attempts }
     }
 
-    /// The name in the request.
+    /// The job's name as the request gave it, which is its key without the prefix of its target.
     pub fn name(&self) -> &str {
         self.spec.name()
     }

@@ -1,14 +1,18 @@
-//! Targets of jobs, and the keys under which jobs are stored.
+//! The targets of jobs, and the keys under which jobs are stored.
+//!
+//! A key is `app||NAMESPACE||APP_ID||NAME` for the job of an app, and
+//! `actorreminder||NAMESPACE||ACTOR_TYPE||ACTOR_ID||NAME` for a reminder.
 
 use std::sync::Arc;
 
 /// Size limit of a key in bytes, as in upstream.
 pub const MAX_KEY_LENGTH: usize = 512;
 
-/// Separates the parts of a key. Names and actor ids may contain it, so they are never split off at it.
+/// Separates the parts of a key. Job names and actor ids may contain it too, so splitting a key does not reliably
+/// recover them.
 const SEPARATOR: &str = "||";
 
-/// The namespace in a key or a prefix of keys. No namespace contains the separator.
+/// Extracts the namespace from a key or a key prefix. This is safe because no namespace contains the separator.
 pub(in crate::core) fn namespace(key: &str) -> &str {
     key.split(SEPARATOR).nth(1).unwrap_or_default()
 }
@@ -16,13 +20,14 @@ pub(in crate::core) fn namespace(key: &str) -> &str {
 /// Which sidecars of a namespace may get a job.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Recipients {
-    /// Those of this app.
+    /// The sidecars of the app with this id.
     App(Arc<str>),
-    /// Those that host this actor type, of any app.
+    /// The sidecars that host this actor type, whatever their app.
     ActorType(Arc<str>),
 }
 
-/// The sidecars that may get a job.
+/// The group of sidecars that may get a job: those of one app, or the hosts of one actor type, in one namespace. Queues
+/// and quotas are kept per audience.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Audience {
     pub namespace: Arc<str>,
@@ -40,10 +45,10 @@ pub struct Target {
 /// Why a name is invalid. The texts are upstream's.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidName {
-    /// The limit is that of the whole key.
+    /// The whole key, of which the name is only the end, exceeds `MAX_KEY_LENGTH`.
     #[error("job name is invalid {0:?}: must be at most {longest} characters", longest = MAX_KEY_LENGTH)]
     TooLong(String),
-    /// These characters end a part of a path or URL.
+    /// The key contains a character that is a delimiter in paths or URLs.
     #[error("job name is invalid {0:?}: must not contain '/', '\\', '#' or '?'")]
     Forbidden(String),
     #[error("job name is invalid {0:?}: must not contain control characters")]
@@ -51,7 +56,7 @@ pub enum InvalidName {
 }
 
 impl Audience {
-    /// Common prefix of the keys of all its jobs.
+    /// The common prefix of the keys of all jobs for this audience.
     pub fn prefix(&self) -> String {
         let (kind, name) = match &self.recipients {
             Recipients::App(id) => ("app", id),
@@ -62,7 +67,8 @@ impl Audience {
 }
 
 impl Target {
-    /// A target whose prefix the key has. It is not the job's own if its actor type or id contains the separator.
+    /// Parses a target from the start of a key. The key always begins with the result's prefix, but the result differs
+    /// from the job's real target if the actor type or id contains the separator.
     pub(in crate::core) fn before(key: &str) -> Option<Self> {
         let mut parts = key.split(SEPARATOR);
         let (kind, namespace, name) = (parts.next()?, parts.next()?.into(), parts.next()?.into());
@@ -73,7 +79,7 @@ impl Target {
         Some(Self { audience: Audience { namespace, recipients }, actor_id }).filter(|it| key.starts_with(&it.prefix()))
     }
 
-    /// Common prefix of the keys of its jobs. The name follows.
+    /// The common prefix of the keys of this target's jobs. A key is this prefix followed by the job's name.
     pub fn prefix(&self) -> String {
         match self.audience.recipients {
             Recipients::App(_) => self.audience.prefix(),

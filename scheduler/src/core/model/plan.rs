@@ -1,5 +1,5 @@
-//! Validates a requested job, and plans its ticks: when each is due, when a failed one is tried again, and when none
-//! follows.
+//! Validates a requested job, and plans its ticks, the times at which it is due. This covers when each tick is due,
+//! when a failed one is retried, and when the job is finished.
 
 use jiff::{SignedDuration, Timestamp};
 
@@ -10,14 +10,14 @@ use schedule::{Schedule, ScheduleError};
 /// The time from which ticks are counted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Begin {
-    /// The schedule's first tick after this time is the first.
+    /// The first tick is the schedule's first match after this time.
     After(Timestamp),
     /// The first tick is at this time.
     At(Timestamp),
 }
 
 impl Begin {
-    /// The time, whether it is a tick or not.
+    /// The time in either variant.
     pub fn time(self) -> Timestamp {
         let (Self::After(time) | Self::At(time)) = self;
         time
@@ -32,7 +32,7 @@ pub enum Outcome {
     Failed,
 }
 
-/// A request with absolute times.
+/// A validated request, with its due time and TTL resolved to absolute times.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Plan {
     pub request: Request,
@@ -41,23 +41,24 @@ pub struct Plan {
     pub expiry: Option<Timestamp>,
 }
 
-/// The finished part of a job, as upstream's counters store it.
+/// How much of a job is finished. The fields match the counter records of upstream's scheduler.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counter {
     /// Number of ticks that succeeded or were given up.
     pub count: u32,
-    /// When the last of them was due.
+    /// When the last finished tick was due.
     pub last: Option<Timestamp>,
     /// Failed attempts at the next tick.
     pub attempts: u32,
 }
 
-/// What is finished of a job, and its next tick.
+/// How much of a job is finished, and when it is delivered next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Progress {
     pub counter: Counter,
+    /// The scheduled time of the next unfinished tick.
     pub tick: Timestamp,
-    /// Time of the next attempt: after a failure later than the tick.
+    /// When the next attempt is due. Normally this equals `tick`; for a retry it is later.
     pub due: Timestamp,
 }
 
@@ -104,7 +105,7 @@ impl Request {
 }
 
 impl Plan {
-    /// The next tick after `counter`; `None` if there is none.
+    /// Plans the first tick that follows the finished ones in `counter`. Returns `None` if the job has no more ticks.
     pub fn progress(&self, counter: Counter, now: Timestamp) -> Result<Option<Progress>, ScheduleError> {
         let Request { schedule, repeats, .. } = &self.request;
         if repeats.is_some_and(|all| counter.count >= all) {
@@ -124,7 +125,8 @@ impl Plan {
         Ok(tick.map(|tick| Progress { counter, tick, due: tick }))
     }
 
-    /// The progress that a job gets back after a clock was ahead; `None` if it is not delayed by more than `margin`.
+    /// Plans a retry or a recurring job again from `now`, to correct a due time that was computed while the clock was
+    /// ahead. Returns `None` unless that makes the job due more than `margin` earlier.
     pub fn rewound(&self, progress: &Progress, now: Timestamp, margin: SignedDuration) -> Option<Progress> {
         let Progress { counter, .. } = *progress;
         let rewound = if let Some(pause) = self.request.failure_policy.and_then(|of| of.pause(counter.attempts))
@@ -140,7 +142,8 @@ impl Plan {
         (progress.due.duration_since(rewound.due) > margin && progress.due < Timestamp::MAX).then_some(rewound)
     }
 
-    /// Progress after a delivery that ended at `now`; `None` if the job is finished.
+    /// Returns the progress after a delivery that ended at `now` with `outcome`: a retry, or the next tick. `None` if
+    /// the job is finished.
     pub fn settle(
         &self,
         progress: &Progress,

@@ -1,4 +1,4 @@
-//! Parses `due_time` and `ttl`, which are absolute or relative.
+//! Parses a job's `due_time` and `ttl`, each of which is a timestamp or a duration.
 
 use jiff::civil::Date;
 use jiff::fmt::temporal::{Pieces, SpanParser};
@@ -9,7 +9,7 @@ use literals::duration::GoDuration;
 /// Why a text is not a point in time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::core) enum NotAPoint {
-    /// It has none of the three forms.
+    /// The text is not an RFC 3339 time, a Go duration or an ISO 8601 duration, or its result is out of range.
     Unknown,
     /// An ISO 8601 duration with a number of repeats.
     Repeats,
@@ -30,14 +30,16 @@ pub(in crate::core) fn parse(text: &str, base: Timestamp) -> Result<Timestamp, N
     add(base, distance).ok_or(NotAPoint::Unknown)
 }
 
-/// Times after the end of the calendar become its end, because people write them for "never".
+/// Parses an RFC 3339 time. A time beyond the range of `Timestamp` becomes its maximum, because people write such dates
+/// for "never".
 fn absolute(text: &str) -> Option<Timestamp> {
     let pieces = Pieces::parse(text).ok()?;
     let (time, offset) = (pieces.time()?, pieces.to_numeric_offset()?);
     Some(offset.to_timestamp(pieces.date().to_datetime(time)).unwrap_or(Timestamp::MAX))
 }
 
-/// Adds months before days, as Go does: a month after the 31st of January is the 3rd of March, or the 2nd.
+/// Adds an ISO 8601 duration as Go does: months first, and surplus days overflow into the next month. So a month after
+/// 31 January is 3 March, or 2 March in a leap year.
 fn add(base: Timestamp, distance: Span) -> Option<Timestamp> {
     let from = Offset::UTC.to_datetime(base);
     let years = i32::from(from.year()) + i32::from(distance.get_years());

@@ -1,31 +1,33 @@
-//! A requested job, and why one is refused. The texts of errors are upstream's.
+//! The schedule and retry policy that a sidecar requests for a job, and the reasons for rejecting them. The error texts
+//! are upstream's.
 
 use jiff::SignedDuration;
 
 use schedule::ScheduleError;
 
-/// Size limit of a text in bytes. The schedule is parsed again after each tick; a list of all values of all six fields
-/// has 500 bytes.
+/// Maximum length in bytes of a text such as the schedule, which is parsed again after each tick. A cron expression
+/// that lists every value of all six fields has 500 bytes.
 pub const MAX_TEXT_LENGTH: usize = 1024;
 
-/// The shortest interval that the workflow engine of daprd gives its retries.
+/// The shortest retry interval that daprd's workflow engine uses.
 pub(super) const SHORTEST_RETRY: SignedDuration = SignedDuration::from_millis(50);
-/// Retries of a tick that may come sooner than that. Without a limit, one job that always fails keeps a sidecar and
-/// the leader busy.
+/// Number of retries of a tick that may use an interval below `SHORTEST_RETRY`. Later retries wait at least that long,
+/// because otherwise one job that always fails keeps a sidecar and the leader busy.
 const QUICK_RETRIES: u32 = 100;
 
-/// Schedule and retries of a job, with the texts of the request. Readers of the job get them back unchanged.
+/// The schedule and retry policy of a job. The texts are kept as the request had them, so that reading the job returns
+/// them unchanged.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Request {
     /// See [`Schedule`](crate::core::Schedule). Without one the job is delivered once, at its due time.
     pub schedule: Option<String>,
-    /// The first tick. Without one it is the schedule's first.
+    /// The time of the first tick. Without it, the first tick is the schedule's first match.
     pub due_time: Option<String>,
     /// The latest possible time of a tick. A duration counts from the due time, if there is one.
     pub ttl: Option<String>,
     /// Total number of ticks.
     pub repeats: Option<u32>,
-    /// By default three retries, a second apart.
+    /// What to do after a failed delivery. The default is three retries, a second apart.
     pub failure_policy: Option<FailurePolicy>,
 }
 
@@ -84,7 +86,8 @@ pub enum InvalidJob {
 }
 
 impl Request {
-    /// Checks lengths, and that the parts fit together.
+    /// Checks the lengths of the texts, and that the combination of fields is valid. For example, a TTL needs a
+    /// schedule.
     pub(in crate::core) fn check_parts(&self) -> Result<(), InvalidJob> {
         for (field, text) in [("schedule", &self.schedule), ("due time", &self.due_time), ("ttl", &self.ttl)] {
             if text.as_ref().is_some_and(|text| text.len() > MAX_TEXT_LENGTH) {

@@ -1,4 +1,7 @@
-//! Who may use the reminders of workflows, whose actor types are reserved for one app.
+//! Authorizes access to the reminders of workflows.
+//!
+//! daprd runs workflows as actors of types such as `dapr.internal.NAMESPACE.APP_ID.workflow`. These types are reserved
+//! for the app that they name. The only exception is the result of an activity, which another app may store.
 
 use identity::may_host;
 use jiff::{SignedDuration, Timestamp};
@@ -7,16 +10,17 @@ use super::key::{Audience, Recipients};
 use super::point_in_time;
 use super::request::{FailurePolicy, Request, SHORTEST_RETRY};
 
-/// Beginning of these actor types.
+/// The prefix of all reserved actor types.
 const RESERVED: &str = "dapr.internal.";
 /// The last parts of the actor types that the workflow engine of daprd registers for an app.
 const OF_WORKFLOWS: [&str; 4] = ["workflow", "activity", "executor", "retentioner"];
 /// Beginning of the name of a reminder that carries the result of an activity.
 pub(in crate::core) const ACTIVITY_RESULT: &str = "activity-result-";
-/// How far the due time of a result for another app may be from now, and the longest interval of its retries.
+/// Bounds an activity result that one app stores for another: its due time may be at most this far from now, and its
+/// retry interval at most this long.
 const SOON: SignedDuration = SignedDuration::from_hours(1);
 
-/// The text is upstream's.
+/// The error for an app that uses an actor type reserved for another app. The text is upstream's.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("actor type {actor_type} is not allowed for app ID {app_id} in namespace {namespace}")]
 pub struct ForeignType {
@@ -36,13 +40,14 @@ impl ForeignType {
     }
 }
 
-/// Whether these are the reminders that drive the workflows and activities of an app.
+/// Whether `audience` is one of the actor types with which daprd's workflow engine runs an app's workflows.
 pub(in crate::core) fn is_of_workflows(audience: &Audience) -> bool {
     let Recipients::ActorType(name) = &audience.recipients else { return false };
     name.starts_with(RESERVED) && name.rsplit_once('.').is_some_and(|(_, kind)| OF_WORKFLOWS.contains(&kind))
 }
 
-/// The audiences of the turns and activities of an app's workflows. Their other reminders only clean up.
+/// The two actor types whose reminders run an app's workflow steps and activities. The engine's other reminders only
+/// clean up.
 pub fn workflow_audiences(namespace: &str, app_id: &str) -> [Audience; 2] {
     ["workflow", "activity"].map(|kind| {
         let recipients = Recipients::ActorType(format!("{RESERVED}{namespace}.{app_id}.{kind}").into());
@@ -50,22 +55,26 @@ pub fn workflow_audiences(namespace: &str, app_id: &str) -> [Audience; 2] {
     })
 }
 
-/// The app that such a type belongs to, and its last part.
+/// Splits a reserved actor type into the id of its app and its last part, such as `workflow`. `None` for other
+/// audiences.
 pub(in crate::core) fn app_of_workflows(audience: &Audience) -> Option<(&str, &str)> {
     let Recipients::ActorType(name) = &audience.recipients else { return None };
     name.strip_prefix(RESERVED)?.strip_prefix(&*audience.namespace)?.strip_prefix('.')?.rsplit_once('.')
 }
 
-/// Whether every app of the namespace may create this reminder, unless it exists. An activity of one app leaves its
-/// result in this way for a workflow of another (docs/compatibility/scheduler.md#reminders-for-another-app).
+/// Whether this reminder is the result of an activity, which every app of the namespace may create but not overwrite.
+/// This is how an activity of one app passes its result to a workflow of another
+/// (docs/compatibility/scheduler.md#reminders-for-another-app).
 pub fn is_activity_result(actor_type: &str, namespace: &str, name: &str, request: &Request, now: Timestamp) -> bool {
     let of_app = actor_type.strip_prefix(RESERVED).and_then(|rest| rest.strip_prefix(namespace));
     let app_id = of_app.and_then(|rest| rest.strip_prefix('.')?.strip_suffix(".workflow"));
-    // With the separator of keys in its type, the reminder would lie among those of another type, undelivered.
+    // If the type contained the key separator, the reminder would be stored among the keys of another type, and never
+    // be delivered.
     app_id.is_some_and(|app_id| !app_id.contains('|')) && name.starts_with(ACTIVITY_RESULT) && is_brief(request, now)
 }
 
-/// Whether a reminder can neither loop, nor stay in its app's quota, nor overtake that app's other reminders.
+/// Whether a reminder is harmless to the app that receives it: it is due once, within `SOON` of now, and retried at a
+/// moderate interval. So it cannot loop, linger in that app's quota, or be backdated far ahead of its other reminders.
 fn is_brief(request: &Request, now: Timestamp) -> bool {
     let Request { schedule: None, repeats: None, ttl: None, due_time: Some(due_time), failure_policy } = request else {
         return false;

@@ -5,14 +5,16 @@ use std::sync::Arc;
 use super::job::Spec;
 use super::key::{Audience, Recipients, Target};
 
-/// Jobs whose key has a prefix. Actor types and ids may contain the separator of keys, so the prefix of one target may
-/// also match another one. The other fields exclude those. The default selects all jobs.
+/// Selects the jobs whose keys begin with `prefix`. The default selects all jobs.
+///
+/// Actor types and ids may contain the key separator, so the prefix of one target may also match the jobs of another.
+/// The other two fields filter those out.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Selection {
     pub prefix: String,
-    /// Only jobs for this audience.
+    /// If set, selects only jobs for this app or actor type.
     pub audience: Option<Audience>,
-    /// Only jobs for this actor.
+    /// If set, selects only reminders for this actor.
     pub actor_id: Option<Arc<str>>,
 }
 
@@ -32,14 +34,14 @@ impl Selection {
         self
     }
 
-    /// Reminders of all actors of the type whose id begins with that of `target`. An app id or an actor type is never
-    /// a prefix, which would reach the jobs of other apps.
+    /// Selects the reminders of all actors of the target's type whose ids begin with the target's actor id. The app id
+    /// or actor type must still match exactly, because a prefix of it would reach the jobs of other apps.
     pub fn with_id_prefix(target: &Target) -> Self {
         let prefix = target.audience.prefix() + &target.actor_id;
         Self { prefix, audience: Some(target.audience.clone()), actor_id: None }
     }
 
-    /// Jobs of apps, and reminders of actors, in a namespace.
+    /// Returns two selections that cover a whole namespace: the jobs of its apps, and the reminders of its actors.
     pub fn namespace(namespace: &Arc<str>) -> [Self; 2] {
         [Recipients::App("".into()), Recipients::ActorType("".into())].map(|recipients| {
             let mut prefix = Audience { namespace: namespace.clone(), recipients }.prefix();
@@ -48,7 +50,7 @@ impl Selection {
         })
     }
 
-    /// Whether a job whose key has the prefix is selected.
+    /// Whether a job passes the filters for audience and actor id. The caller must already have matched the prefix.
     pub(in crate::core) fn includes(&self, spec: &Spec) -> bool {
         self.audience.as_ref().is_none_or(|audience| *audience == spec.target.audience)
             && self.actor_id.as_ref().is_none_or(|id| *id == spec.target.actor_id)

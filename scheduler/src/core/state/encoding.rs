@@ -1,4 +1,5 @@
-//! Encodes and decodes a job and its parts, for rows, the log, and messages between replicas.
+//! Converts jobs and their components to and from protobuf messages, for stored rows, the Raft log, and messages
+//! between replicas.
 
 use std::sync::Arc;
 
@@ -13,7 +14,7 @@ use crate::core::model::request::{FailurePolicy, Request};
 /// Why bytes cannot be decoded.
 #[derive(Debug, thiserror::Error)]
 pub enum Unreadable {
-    /// They are not a valid message.
+    /// The bytes are not a valid protobuf message.
     #[error(transparent)]
     Encoding(#[from] prost::DecodeError),
     /// A message lacks a required field.
@@ -63,7 +64,7 @@ pub fn write_spec(spec: &Spec) -> encoded::Spec {
 
 pub fn read_spec(spec: Option<encoded::Spec>) -> Result<Spec, Unreadable> {
     let spec = spec.ok_or(Unreadable::Missing("the specification of a job"))?;
-    // An empty text that is converted would need its own memory.
+    // Converting an empty string would allocate, while `Arc::default` does not.
     let actor_id: Arc<str> = if spec.actor_id.is_empty() { Arc::default() } else { spec.actor_id.into() };
     let target = Target { audience: read_audience(spec.audience)?, actor_id };
     let failure_policy = match spec.retries {
@@ -152,7 +153,7 @@ fn read_time(time: Option<prost_types::Timestamp>) -> Result<Timestamp, Unreadab
     Timestamp::new(seconds, nanos).map_err(|_| Unreadable::Missing("a time in range"))
 }
 
-/// Accepts any value, because sidecars choose it.
+/// Converts a protobuf duration. Sidecars choose the value, so one that is out of range saturates instead of failing.
 pub fn read_duration(prost_types::Duration { seconds, nanos }: prost_types::Duration) -> SignedDuration {
     SignedDuration::from_secs(seconds).saturating_add(SignedDuration::from_nanos(nanos.into()))
 }

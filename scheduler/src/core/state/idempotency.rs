@@ -1,23 +1,26 @@
-//! Recognises requests that a replica repeats because it lost the leader before the answer, and those that a sidecar
-//! repeats.
+//! Recognises retried requests, so that they take effect only once.
+//!
+//! A replica retries a request if it loses the leader before the answer, and these retries carry an id. A sidecar
+//! retries the calls that it cancelled in order to reconnect. Those have no id, and are recognised by their contents.
 
 use std::collections::{HashSet, VecDeque};
 use std::time::Duration;
 
 use crate::core::model::job::Spec;
 
-/// After a new list of replicas, a sidecar closes its connections, and within this time repeats the calls that it has
-/// thereby cancelled.
+/// The time within which a sidecar retries its calls after a new list of replicas. Each new list makes it close its
+/// connections, which cancels the calls on them.
 pub const SIDECARS_REPEAT: Duration = Duration::from_secs(5);
 
-/// Whether the same request may have stored a job moments ago. The requests of sidecars have no id.
+/// Whether `new` looks like a retry of the request that stored `stored`: both have the same timing and content, and
+/// begin within `SIDECARS_REPEAT` of each other. This is a guess, because the requests of sidecars have no id.
 pub fn may_repeat(new: &Spec, stored: &Spec) -> bool {
     let apart = new.plan.begin.time().duration_since(stored.plan.begin.time()).unsigned_abs();
     apart <= SIDECARS_REPEAT && new.plan.request == stored.plan.request && new.content == stored.content
 }
 
-/// Number of requests that are remembered: those of 3 s at 20,000 per second. Within this time a replica notices that
-/// the leader is lost, and repeats its requests.
+/// Number of request ids that are remembered, enough for 3 s at 20,000 requests per second. Within that time a replica
+/// notices that the leader is lost, and retries its requests.
 const MAX_REMEMBERED: usize = 1 << 16;
 
 /// Id of a request. All repetitions of the request have the same id.
@@ -25,13 +28,14 @@ const MAX_REMEMBERED: usize = 1 << 16;
 pub struct RequestId(pub u64);
 
 impl RequestId {
-    /// The id of what this request does to one of its jobs. All releases must compute the same.
+    /// Derives a separate id for this request's change to the job `key`, since one request may change many jobs. All
+    /// releases must compute the same value.
     pub(in crate::core) fn for_job(self, key: &str) -> Self {
         Self(xxhash_rust::xxh3::xxh3_64_with_seed(key.as_bytes(), self.0))
     }
 }
 
-/// The last requests that stored or deleted a job.
+/// The ids of the most recent requests that stored or deleted a job, up to `MAX_REMEMBERED`.
 #[derive(Clone, Debug, Default)]
 pub struct RecentRequests {
     ids: HashSet<RequestId>,

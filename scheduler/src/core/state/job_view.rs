@@ -1,4 +1,4 @@
-//! Reads stored jobs: by key, by prefix, and by the time at which they are due.
+//! Read access to the stored jobs: by key, by key prefix, and by due time.
 
 use std::sync::Arc;
 
@@ -12,25 +12,27 @@ use crate::core::model::job::{Job, PART, Spec, Trigger, Upload, Version};
 use crate::core::model::key::Audience;
 use crate::core::model::selection::Selection;
 
-/// Largest number of suspended jobs that are reported for an audience.
+/// Maximum number of parked jobs that a read reports. A parked job is never due, because its schedule cannot be parsed.
 const MAX_PARKED: usize = 100;
 
-/// Asks for the next jobs of an audience.
+/// The dispatcher's request to read the next jobs of an audience (an app or actor type), in the order of their due
+/// times.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Read {
     pub audience: Audience,
-    /// Distinguishes it from earlier reads.
+    /// A sequence number that tells this read from earlier ones.
     pub number: u64,
+    /// The position at which to start, inclusive.
     pub from: Trigger,
-    /// Later jobs are left out.
+    /// Jobs that are due after this time are left out.
     pub until: Timestamp,
     /// Size in bytes after which no more jobs are added.
     pub most: usize,
-    /// Instead of all jobs in this time: some that wait for the limit of a concurrency key.
+    /// If set, exactly these jobs are read, as stubs without large content, and `from`, `until` and `most` are ignored.
     pub only: Option<Limited>,
 }
 
-/// Deliveries that wait for one limit.
+/// Names specific jobs to read: those that are next in line at the limit of one concurrency key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Limited {
     pub concurrency_key: Option<Arc<str>>,
@@ -44,11 +46,12 @@ pub struct Portion {
     pub jobs: Vec<Arc<Job>>,
     /// Where the next read begins; `None` if there are no more jobs.
     pub next: Option<Trigger>,
-    /// Jobs that are never due. Only the first portion has them.
+    /// The audience's parked jobs, which are never due. Only a read from the very beginning reports them here.
     pub parked: Vec<Arc<Job>>,
 }
 
-/// The jobs at one time. A copy takes almost no time, so reads that may wait for the disk need no lock.
+/// An immutable snapshot of the jobs. Cloning it is cheap, so reads that may wait for the disk can work on a clone
+/// without holding a lock.
 #[derive(Clone, Debug, Default)]
 pub struct JobView {
     pub(in crate::core) rows: Rows,
@@ -60,12 +63,14 @@ impl JobView {
         &self.rows
     }
 
-    /// Fails if any read so far may have missed a job.
+    /// Fails if any read so far has met a disk error. Such errors make jobs look absent, so call this before trusting a
+    /// result.
     pub fn check(&self) -> Result<(), DiskError> {
         self.rows.check()
     }
 
-    /// A copy for a reader who may meet damage without stopping the replica.
+    /// Returns a clone whose read errors do not make the original's `check` fail. A reader can then meet damage without
+    /// stopping the replica.
     #[must_use]
     pub fn apart(&self) -> Self {
         Self { rows: self.rows.apart(), ..*self }
@@ -76,7 +81,7 @@ impl JobView {
         self.last_version
     }
 
-    /// The size of the jobs for an audience.
+    /// Total size in bytes of the jobs for an audience.
     pub fn size_of(&self, audience: &Audience) -> usize {
         let size = self.rows.get(&layout::size(audience)).and_then(|size| size.first_chunk().copied());
         size.map_or(0, |size| u64::from_be_bytes(size).try_into().unwrap_or(usize::MAX))
@@ -91,7 +96,8 @@ impl JobView {
         self.rows.readable(job.map(Arc::new).map_err(|error| DiskError(format!("a job is damaged: {error}"))))
     }
 
-    /// Whether a job was settled, replaced or deleted since it was like this. The log may also be behind it.
+    /// Whether the store has moved past this state of a job: the job has progressed, or was replaced or deleted.
+    /// Returns false if this replica's log has not reached that state yet.
     pub fn has_outdated(&self, job: &Job) -> bool {
         let place = |job: &Job| (job.version, job.progress.counter.count, job.progress.counter.attempts);
         job.version <= self.last_version && self.get(&job.spec.key).is_none_or(|stored| place(&stored) > place(job))
@@ -114,12 +120,13 @@ impl JobView {
         self.rows.range(&all, end_of(&all)).filter_map(|(_, row)| self.decode(&row))
     }
 
-    /// The parts of an upload in order; `None` for those that do not exist.
+    /// Reads the parts of a large job's content in order. Yields `None` for a part that does not exist.
     pub fn parts(&self, Upload { id, size }: Upload) -> impl Iterator<Item = Option<Bytes>> {
         (0..size.div_ceil(PART)).map(move |part| self.rows.get(&layout::part(id, part)))
     }
 
-    /// The job of a [stub](Job::stub). `None` if it is not stored in this view.
+    /// Adds the omitted content back to a [stub](Job::stub), and returns any other job unchanged. `None` if this view
+    /// does not have that version of the job.
     pub fn restored(&self, job: Arc<Job>) -> Option<Arc<Job>> {
         if job.omitted == 0 {
             return Some(job);
@@ -128,13 +135,15 @@ impl JobView {
         Some(Arc::new(Job { spec: stored.spec.clone(), omitted: 0, ..*job }))
     }
 
-    /// The content of an upload from the byte `from` on. Reads only the parts that have it.
+    /// Reads a large job's content from the byte offset `from` to its end, skipping the parts before. `None` if a part
+    /// is missing.
     pub fn content_from(&self, Upload { id, size }: Upload, from: usize) -> Option<Vec<u8>> {
         let parts = (from / PART..size.div_ceil(PART)).map(|part| self.rows.get(&layout::part(id, part)));
         Some(parts.collect::<Option<Vec<_>>>()?.concat().get(from % PART..)?.to_vec())
     }
 
-    /// The job with its whole content. `None` if it lacks some, and is not stored in this view.
+    /// Returns the job with its whole content, read from the store if the job is a stub or is stored in parts. `None`
+    /// if this view does not have that content.
     pub fn whole(&self, job: Arc<Job>) -> Option<Arc<Job>> {
         let job = self.restored(job)?;
         let Some(upload) = job.spec.upload else { return Some(job) };
@@ -175,19 +184,21 @@ impl JobView {
         rows.filter_map(|(key, _)| layout::read_size(&key))
     }
 
-    /// The deliveries of an audience that are due by `now`, the earliest first.
+    /// The due-time index entries of an audience's jobs that are due by `now`, the earliest first.
     pub fn due(&self, audience: &Audience, now: Timestamp) -> impl Iterator<Item = Trigger> {
         self.by_time(audience, &Trigger::FIRST)
             .map(|(trigger, _)| trigger)
             .take_while(move |trigger| trigger.due <= now)
     }
 
-    /// The keys of the jobs of an audience, the earliest first.
+    /// Scans the due-time index of an audience from `from` on. Yields the position and the key of each job, the
+    /// earliest first.
     fn by_time(&self, audience: &Audience, from: &Trigger) -> impl Iterator<Item = (Trigger, Bytes)> + use<'_> {
         let rows = self.rows.range(&layout::due(audience, from), end_of(&layout::all_due(audience)));
         rows.filter_map(|(place, key)| Some((layout::read_due(&place)?, key)))
     }
 
+    /// Reads a job whose key comes from the due-time index. If the job is missing, that is recorded as damage.
     fn get_listed(&self, key: &[u8]) -> Option<Arc<Job>> {
         let key = String::from_utf8_lossy(key);
         self.rows.readable(self.get(&key).ok_or_else(|| DiskError(format!("the job {key:?} is due, but missing"))))

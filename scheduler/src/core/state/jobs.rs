@@ -21,38 +21,40 @@ use crate::core::model::key::{self, Audience, Target};
 use crate::core::model::plan::{Begin, Plan, Progress};
 use crate::core::model::request::Request;
 
-/// What happens to a job that already has the key.
+/// What a `Put` does if a job with the same key exists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Existing {
-    /// The new job replaces it.
+    /// The new job replaces the existing one.
     Replace,
-    /// The new job is refused.
+    /// The existing job stays, and the new one is refused.
     Keep,
 }
 
 /// A change that all replicas apply in the same order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum JobRecord {
+    /// Creates or replaces a job.
     Put {
         spec: Arc<Spec>,
-        /// The first tick. `None` if there is none; then nothing is stored.
+        /// The first tick. With `None`, no job is stored, and a job that would have been replaced is deleted.
         progress: Option<Progress>,
         existing: Existing,
-        /// If a record with this id has stored a job before, this one changes nothing.
+        /// Makes retries idempotent: if a record with this id was applied recently, this one changes nothing.
         request: Option<RequestId>,
     },
-    /// The key of a job.
+    /// Deletes the job with this key.
     Delete(Arc<str>),
-    /// A delivery has ended. This has an effect only if it is the current delivery of the job.
+    /// Records the end of a delivery by setting the job's progress. It is ignored unless `trigger` is the job's current
+    /// delivery.
     Settle {
         key: Arc<str>,
         trigger: Trigger,
         /// The next delivery; `None` deletes the job.
         progress: Option<Progress>,
     },
-    /// The next part of the content of a large job, whose `Put` follows the last one.
+    /// Appends a part to an *upload*, the content of a large job. The job's `Put` follows the last part.
     Part { upload: UploadId, namespace: Arc<str>, data: Arc<[u8]> },
-    /// No job will have these parts.
+    /// Deletes the parts of an upload that no job will use.
     Discard(UploadId),
 }
 
@@ -66,16 +68,17 @@ impl JobRecord {
         }
     }
 
-    /// The job that is stored.
+    /// The job that a `Put` needs room for. `None` for other records, and for an empty `Put` that stands for a
+    /// deletion.
     pub fn spec(&self) -> Option<&Arc<Spec>> {
         let Self::Put { spec, progress, .. } = self else { return None };
         // A deletion needs no room.
         (progress.is_some() || !spec.content.is_empty() || spec.upload.is_some()).then_some(spec)
     }
 
-    /// The same change, which has no effect when `request` is repeated.
+    /// Returns the same change with a request id, so that it has no effect when `request` is retried.
     ///
-    /// Only a `Put` has an id in all releases. So a deletion becomes the `Put` of an empty job without a tick.
+    /// Only a `Put` carries an id in all releases. So a deletion becomes the `Put` of an empty job without a tick.
     #[must_use]
     pub fn once(mut self, request: RequestId) -> Self {
         if let Self::Delete(key) = &self
@@ -97,7 +100,8 @@ impl JobRecord {
         if let Self::Part { namespace, .. } = self { namespace } else { key::namespace(self.key().unwrap_or_default()) }
     }
 
-    /// Takes the content out of a `Put`, and returns the records that must come before it instead.
+    /// Moves the content of a `Put` into the upload `id`. Returns the `Part` records, which must be written before the
+    /// `Put`.
     pub fn take_parts(&mut self, id: UploadId) -> impl Iterator<Item = Self> + use<> {
         let (mut content, mut namespace): (Arc<[u8]>, Arc<str>) = Default::default();
         if let Self::Put { spec, .. } = self {
@@ -112,7 +116,7 @@ impl JobRecord {
     }
 }
 
-/// A job before and after a record.
+/// The state of a job before and after a record was applied. `None` means that the job does not exist.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Change {
     pub before: Option<Arc<Job>>,
@@ -120,7 +124,8 @@ pub struct Change {
 }
 
 impl Change {
-    /// The change without the content that was stored before it.
+    /// Saves memory by turning `before` into a stub without content, and `after` too unless it is a newly stored
+    /// version.
     #[must_use]
     pub fn without_old_content(self) -> Self {
         let is_old = |job: &Job| self.before.as_ref().is_some_and(|before| before.version == job.version);
@@ -129,18 +134,19 @@ impl Change {
     }
 }
 
-/// The key is taken, and the request does not overwrite.
+/// A job with this key exists, and the request does not allow overwriting it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("job already exists: '{0}'")]
 pub struct AlreadyExists(pub Arc<str>);
 
-/// Reads like a [`JobView`].
+/// The replicated state of all jobs, which records modify. It dereferences to a [`JobView`] for reading.
 #[derive(Clone, Debug, Default)]
 pub struct Jobs {
     view: JobView,
     requests: RecentRequests,
-    /// Size of the jobs and of the unused uploads, by namespace and in total.
+    /// Size in bytes of the jobs and unused uploads of each namespace.
     sizes: HashMap<Arc<str>, usize>,
+    /// The sum of `sizes`.
     size: usize,
     /// Namespace and size of the uploads that no job has yet.
     uploads: BTreeMap<UploadId, (Arc<str>, usize)>,
@@ -155,7 +161,7 @@ impl Deref for Jobs {
 }
 
 impl Jobs {
-    /// Continues with the rows that there were when [`Self::header`] was called.
+    /// Restores the state from `rows` and from the result of [`Self::header`]. Both must be from the same moment.
     pub fn open(rows: Rows, header: Header) -> Self {
         let size = |(namespace, size): (String, u64)| (namespace.into(), size.try_into().unwrap_or(usize::MAX));
         let sizes: HashMap<_, _> = header.sizes.into_iter().map(size).collect();
@@ -172,7 +178,8 @@ impl Jobs {
         }
     }
 
-    /// Everything that is not in the rows.
+    /// Returns the state that is not in the rows, to be saved with them: the last version, recent request ids, sizes
+    /// and unused uploads.
     pub fn header(&self) -> Header {
         let upload = |(id, (namespace, size)): (&UploadId, &(Arc<str>, usize))| UnusedUpload {
             upload: Some(encoding::write_upload(Upload { id: *id, size: *size })),
@@ -187,7 +194,7 @@ impl Jobs {
         }
     }
 
-    /// Adds a job of a snapshot in format 1.
+    /// Adds a job from a snapshot in format 1, the older store format, keeping its version.
     pub fn restore(&mut self, job: Job) {
         self.change(None, Some(job));
     }
@@ -197,12 +204,12 @@ impl Jobs {
         self.view.clone()
     }
 
-    /// For checkpoints.
+    /// Mutable access to the rows, for writing checkpoints.
     pub fn rows_mut(&mut self) -> &mut Rows {
         &mut self.view.rows
     }
 
-    /// The size of all jobs; see [`Spec::size`].
+    /// Total size in bytes of all jobs and unused uploads; see [`Spec::size`].
     pub fn size(&self) -> usize {
         self.size
     }
@@ -217,13 +224,14 @@ impl Jobs {
         self.uploads.keys().copied()
     }
 
-    /// Whether all parts of the job's content are there, if it has any.
+    /// Whether all parts of the job's upload have been stored. True for a job without an upload.
     pub fn has_parts(&self, spec: &Spec) -> bool {
         spec.upload.is_none_or(|upload| self.uploads.get(&upload.id).is_some_and(|(_, size)| *size == upload.size))
     }
 
-    /// Checks whether there is room for jobs besides `others`, which are stored with them. Adds all of them to
-    /// `others`, or none. A job that replaces another one needs only the difference.
+    /// Checks that `specs` fit into the quotas, on top of the stored jobs and of `others`, the new jobs that will be
+    /// stored in the same log entry. On success their sizes are added to `others`; on failure none is. A job that
+    /// replaces another one needs room only for the difference.
     pub fn make_room<'a>(
         &self,
         specs: impl IntoIterator<Item = &'a Spec>,
@@ -240,7 +248,8 @@ impl Jobs {
             };
             let used = used + others.usage(audience);
             let is_largest = || self.sizes.values().all(|size| *size <= used.namespace);
-            // The parts of an upload already count for the store.
+            // The parts of an upload already count in the totals of the store and the namespace, but not yet in that of
+            // the app or actor type.
             let check = |former: usize| {
                 let more = |size: usize| size.saturating_sub(former);
                 quotas.check(spec, (used, is_largest), more(spec.inline_size()), more(spec.size()))
@@ -258,7 +267,8 @@ impl Jobs {
         Ok(())
     }
 
-    /// Applies a record. A repeated request, and a late or repeated settlement, change nothing.
+    /// Applies a record, and returns the change to its job, if any. A retried request changes nothing, and neither does
+    /// a late or repeated `Settle`.
     pub fn apply(&mut self, record: JobRecord) -> Result<Option<Change>, AlreadyExists> {
         match record {
             JobRecord::Put { spec, progress, existing, request } => {
@@ -335,7 +345,7 @@ impl Jobs {
         }
     }
 
-    /// Replaces the rows of a job.
+    /// Replaces the stored job `before` with `after`, and updates the due-time index and the sizes.
     fn change(&mut self, before: Option<Arc<Job>>, after: Option<Job>) -> Option<Change> {
         let after = after.map(Arc::new);
         let rows = &mut self.view.rows;

@@ -1,14 +1,15 @@
-//! The keys of the rows in format 2. The first byte tells the kind.
+//! The keys of the key-value rows in which store format 2 keeps the replicated state. The first byte of a key gives the
+//! kind of row. An *audience* is an app or actor type in a namespace, and an *upload* is the content of a large job.
 //!
 //! | key | value |
 //! |---|---|
-//! | `d`, audience, due time, version | key of the job |
+//! | `d`, audience, due time, version | the key of the job; these rows are the due-time index |
 //! | `h` | `Header` |
 //! | `j`, key of a job | `Job` |
-//! | `l`, namespace | its table of actor hosts, as JSON |
-//! | `m` | which entries of the log the rows include |
+//! | `l`, namespace | the namespace's table of actor hosts, as JSON |
+//! | `m` | the position in the Raft log up to which the rows are current |
 //! | `p`, upload, number | a part of the content of a large job |
-//! | `s`, audience | size of its jobs |
+//! | `s`, audience | the total size of the audience's jobs, in bytes |
 
 use jiff::Timestamp;
 
@@ -18,23 +19,25 @@ use crate::core::model::key::{Audience, Recipients};
 
 pub const HEADER: &[u8] = b"h";
 pub const META: &[u8] = b"m";
-/// Common prefixes of all jobs, and of the rows that order them by time.
+/// The key prefix of the rows that hold the jobs.
 pub const JOBS: &[u8] = b"j";
+/// The key prefix of the index that orders the jobs by due time.
 pub const DUE: &[u8] = b"d";
-/// Common prefix of the sizes of all audiences.
+/// The key prefix of the rows that hold the total job size of each audience.
 pub(in crate::core) const SIZES: &[u8] = b"s";
-/// Comes after all keys.
+/// A key that sorts after all real keys.
 pub const END: &[u8] = b"\xff";
 
 pub(in crate::core) fn job(key: &str) -> Vec<u8> {
     [JOBS, key.as_bytes()].concat()
 }
 
+/// The key of a namespace's *ledger*: its replicated table of actor hosts.
 pub fn ledger(namespace: &str) -> Vec<u8> {
     [b"l", namespace.as_bytes()].concat()
 }
 
-/// The common prefix of all ledgers, and the first key after them.
+/// The key range of all ledgers, as inclusive start and exclusive end.
 pub fn all_ledgers() -> (Vec<u8>, Vec<u8>) {
     (ledger(""), end_of(&ledger("")))
 }
@@ -47,7 +50,7 @@ pub(in crate::core) fn size(audience: &Audience) -> Vec<u8> {
     of_audience(b's', audience)
 }
 
-/// The audience of a key that [`size`] made.
+/// Decodes the audience from a key that [`size`] made.
 pub(in crate::core) fn read_size(key: &[u8]) -> Option<Audience> {
     let mut names = key.strip_prefix(SIZES)?.split(|byte| *byte == u8::MAX).map(str::from_utf8);
     let (namespace, (of, name)) = (names.next()?.ok()?.into(), names.next()?.ok()?.split_at_checked(1)?);
@@ -55,27 +58,27 @@ pub(in crate::core) fn read_size(key: &[u8]) -> Option<Audience> {
     Some(Audience { namespace, recipients })
 }
 
-/// Common prefix of the rows that order the jobs of an audience by time.
+/// The key prefix of one audience's entries in the due-time index.
 pub(in crate::core) fn all_due(audience: &Audience) -> Vec<u8> {
     of_audience(DUE[0], audience)
 }
 
 pub(in crate::core) fn due(audience: &Audience, trigger: &Trigger) -> Vec<u8> {
     let mut key = all_due(audience);
-    // Without its sign, so that earlier times have lower bytes.
+    // Flipping the sign bit makes the byte order match the order of time, also before 1970.
     key.extend((trigger.due.as_nanosecond() ^ i128::MIN).to_be_bytes());
     key.extend(trigger.version.0.to_be_bytes());
     key
 }
 
-/// The place in time of a key that [`due`] made.
+/// Decodes the due time and the version from a key that [`due`] made.
 pub(in crate::core) fn read_due(key: &[u8]) -> Option<Trigger> {
     let (rest, version) = key.split_last_chunk()?;
     let due = Timestamp::from_nanosecond(i128::from_be_bytes(*rest.last_chunk()?) ^ i128::MIN).ok()?;
     Some(Trigger::at(due, Version(u64::from_be_bytes(*version))))
 }
 
-/// No text has the byte 255, which ends each name.
+/// Encodes an audience after the byte `kind`. Each name is terminated by the byte 255, which never occurs in UTF-8.
 fn of_audience(kind: u8, Audience { namespace, recipients }: &Audience) -> Vec<u8> {
     let (of, name) = match recipients {
         Recipients::App(id) => (b'a', id),

@@ -1,14 +1,14 @@
-//! Reads the rows of a damaged table, and skips the keys at which reading fails.
+//! Reads the rows of a damaged table, and skips the key ranges that cannot be read.
 
 use std::iter;
 
 use super::rows::{Row, RowTable, end_of};
 use crate::core::model::key::MAX_KEY_LENGTH;
 
-/// Keys are compared as numbers with so many bytes. No key is longer.
+/// For the binary search, keys are padded to this many bytes and treated as big-endian numbers. No key is longer.
 const DIGITS: usize = MAX_KEY_LENGTH + 64;
 
-/// The rows with this prefix, and `None` for each gap between them.
+/// Yields the readable rows whose keys begin with `prefix`, in order, and a `None` for each unreadable range.
 pub fn readable_rows(table: &dyn RowTable, prefix: &[u8]) -> impl Iterator<Item = Option<Row>> {
     let (mut last, until) = (prefix.to_vec(), end_of(prefix));
     let mut rows = table.range(&last, &until);
@@ -24,7 +24,8 @@ pub fn readable_rows(table: &dyn RowTable, prefix: &[u8]) -> impl Iterator<Item 
     })
 }
 
-/// A key after `bad` from which on a row can be read, and just before which none can; `until` if there is none.
+/// Finds the end of an unreadable range by binary search: a key after `bad` at which a scan succeeds, while a scan from
+/// just before it fails. Returns `until` if there is none.
 fn next_readable(table: &dyn RowTable, bad: &[u8], until: &[u8]) -> Vec<u8> {
     let padded = |key: &[u8]| key.iter().copied().chain(iter::repeat(0)).take(DIGITS).collect::<Vec<_>>();
     let (mut bad, mut good) = (padded(bad), padded(until));
@@ -41,7 +42,7 @@ fn next_readable(table: &dyn RowTable, bad: &[u8], until: &[u8]) -> Vec<u8> {
     }
 }
 
-/// Half the sum of two numbers of equal length, rounded down.
+/// The midpoint of two big-endian numbers of equal length, rounded down.
 fn middle(one: &[u8], other: &[u8]) -> Vec<u8> {
     let (mut sum, mut carry) = (vec![0; one.len()], false);
     for (digit, (one, other)) in sum.iter_mut().zip(one.iter().zip(other)).rev() {

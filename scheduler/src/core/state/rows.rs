@@ -1,7 +1,8 @@
-//! An ordered map of bytes: a table on the disk, and above it the changes since that was written.
+//! An ordered key-value map of bytes, made of a table on disk and an in-memory overlay of the changes since. A
+//! *checkpoint* writes the overlay to the table.
 //!
-//! A row that is added and removed between two checkpoints never reaches the disk, like the reminder for a step of a
-//! workflow.
+//! A row that is added and removed between two checkpoints never reaches the disk. That is typical of the reminder for
+//! a step of a workflow.
 
 use std::fmt::Debug;
 use std::sync::{Arc, OnceLock};
@@ -9,7 +10,7 @@ use std::{iter, mem};
 
 use super::shared_map::SharedMap;
 
-/// Approximate memory of a changed row besides its bytes.
+/// Approximate bytes of memory that a changed row needs in addition to its key and value.
 const OVERHEAD: usize = 112;
 
 pub type Bytes = Arc<[u8]>;
@@ -24,28 +25,34 @@ pub type TableRows = Box<dyn Iterator<Item = Result<Row, DiskError>> + Send>;
 #[error("the files of the jobs cannot be used: {0}")]
 pub struct DiskError(pub String);
 
-/// Rows on a disk, as they were at one time.
+/// An immutable snapshot of the rows on disk.
 pub trait RowTable: Debug + Send + Sync {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, DiskError>;
 
-    /// The rows from the key `from` to the one before `until`. They are read one by one, as they were at this call.
+    /// Iterates lazily over the rows from the key `from` up to, but excluding, `until`. Later writes do not affect the
+    /// result.
     fn range(&self, from: &[u8], until: &[u8]) -> TableRows;
 
-    /// Writes changes, which are in the order of their keys: all of them or, after a crash, none. Returns the new table.
-    /// `live`: approximate bytes of its rows, above which the disk has garbage.
+    /// Writes `changes`, which must be sorted by key, and returns the resulting table. The write is atomic, even across
+    /// a crash.
+    ///
+    /// `live` is the approximate size in bytes of all current rows. Disk usage beyond it is garbage that a merge can
+    /// free.
     fn with(&self, changes: &mut dyn Iterator<Item = RowChange>, live: usize) -> Result<Arc<dyn RowTable>, DiskError>;
 
     /// Bytes on the disk.
     fn size(&self) -> u64;
 }
 
+/// The change of one row. A `value` of `None` is a deletion.
 #[derive(Clone, Debug)]
 struct Cell {
     value: Option<Bytes>,
-    /// Whether the layers below may have a row with this key.
+    /// Whether a lower layer may have a row with this key. If so, a deletion must be kept as a tombstone.
     hides: bool,
 }
 
+/// A set of changes in memory, with its approximate size in bytes.
 #[derive(Clone, Debug, Default)]
 struct Layer {
     cells: SharedMap<Bytes, Cell>,
@@ -58,16 +65,18 @@ impl Layer {
     }
 }
 
-/// A copy takes almost no time, and does not see later changes. Without a table, all rows are in memory.
+/// The table on disk together with the changes in memory. Cloning is cheap, and a clone does not see later changes.
+/// Without a table, all rows are in memory.
 ///
-/// If the disk fails, rows seem to be missing. So nothing that was read counts before [`Self::check`] has passed.
+/// Reads return no errors: if the disk fails, rows seem to be missing. So do not trust what was read until
+/// [`Self::check`] has passed.
 #[derive(Clone, Debug, Default)]
 pub struct Rows {
     changed: Layer,
     /// The changes of the checkpoint that is being written.
     saving: Layer,
     table: Option<Arc<dyn RowTable>>,
-    /// The first failure of any copy.
+    /// The first read error, shared among clones.
     failure: Arc<OnceLock<DiskError>>,
 }
 
@@ -80,7 +89,7 @@ impl Rows {
         self.table.as_ref()
     }
 
-    /// A copy whose failures do not count for this one.
+    /// Returns a clone whose future read errors are not shared with the original.
     #[must_use]
     pub fn apart(&self) -> Self {
         Self { failure: Arc::new(OnceLock::clone(&self.failure)), ..self.clone() }
@@ -90,7 +99,7 @@ impl Rows {
         self.failure.get().map_or(Ok(()), |error| Err(error.clone()))
     }
 
-    /// Remembers a failure for [`Self::check`].
+    /// Returns the value of a successful read. Otherwise records the error for [`Self::check`], and returns `None`.
     pub(in crate::core) fn readable<T>(&self, read: Result<T, DiskError>) -> Option<T> {
         read.map_err(|error| self.failure.set(error)).ok()
     }
@@ -102,7 +111,7 @@ impl Rows {
         }
     }
 
-    /// The rows from the key `from` to the one before `until`.
+    /// Iterates over the rows from the key `from` up to, but excluding, `until`.
     pub fn range(&self, from: &[u8], until: Vec<u8>) -> impl Iterator<Item = Row> + use<'_> {
         let stored = self.table.as_ref().map(|table| table.range(from, &until));
         let stored = stored.into_iter().flatten().map_while(|row| self.readable(row));
@@ -111,7 +120,8 @@ impl Rows {
         merge(changed, merge(saving, stored))
     }
 
-    /// Sets or removes a row. `existed`: whether it may have had a value.
+    /// Sets a row, or removes it if `value` is `None`. `existed` must be true if the key may have had a value, so that
+    /// a deletion also hides the row on disk.
     pub fn set(&mut self, key: Bytes, value: Option<Bytes>, existed: bool) {
         let key_size = key.len();
         let size = |value: &Option<Bytes>| key_size + value.as_ref().map_or(0, |value| value.len()) + OVERHEAD;
@@ -126,12 +136,13 @@ impl Rows {
         *total -= former.map_or(0, |cell| size(&cell.value));
     }
 
-    /// Memory of the changes that the table lacks.
+    /// Approximate bytes of memory used by the changes that are not on disk yet.
     pub fn unsaved(&self) -> usize {
         self.changed.size + self.saving.size
     }
 
-    /// Begins a checkpoint. The result writes it.
+    /// Begins a checkpoint, and returns the closure that writes it to disk. Pass the closure's result to `saved`.
+    /// `live` is the approximate size in bytes of all current rows.
     pub fn begin_saving(
         &mut self,
         live: usize,
@@ -149,12 +160,14 @@ impl Rows {
         }
     }
 
-    /// Takes the result of [`Self::begin_saving`].
+    /// Completes the checkpoint from [`Self::begin_saving`]: switches to the new table, and drops the changes that it
+    /// contains.
     pub fn saved(&mut self, table: Arc<dyn RowTable>) {
         (self.saving, self.table) = (Layer::default(), Some(table));
     }
 }
 
+/// Overlays sorted changes on sorted rows.
 fn merge(changes: impl Iterator<Item = RowChange>, rows: impl Iterator<Item = Row>) -> impl Iterator<Item = Row> {
     let (mut changes, mut rows) = (changes.peekable(), rows.peekable());
     iter::from_fn(move || {

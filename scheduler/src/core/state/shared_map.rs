@@ -1,17 +1,19 @@
-//! An ordered map with structural sharing, so that a copy takes no time.
+//! An ordered map with structural sharing, so that cloning it is cheap.
 //!
-//! Jobs are read from a copy of the changes, and nothing else can happen while it is made. Existing crates have a
-//! licence that this repository does not accept (`im`, `imbl`), or allocate memory for each entry (`rpds`).
+//! Each reader of the jobs clones the map of unsaved changes, and all other access is blocked meanwhile. Existing
+//! crates either have a licence that this repository does not accept (`im`, `imbl`), or allocate for each entry
+//! (`rpds`).
 
 use std::borrow::Borrow;
 use std::cmp::Ordering;
 use std::mem;
 use std::sync::Arc;
 
-/// Largest number of entries in a part.
+/// Maximum number of entries in a part. A larger part is split in two.
 const MAX_PART: usize = 128;
 
-/// A copy shares all parts with the original. Each part is copied when it first changes.
+/// A sorted map, divided into copy-on-write chunks called parts. A clone shares all parts with the original, and a part
+/// is copied when it is first modified.
 #[derive(Clone, Debug)]
 pub(in crate::core) struct SharedMap<K, V> {
     /// Ordered by key. No part is empty.
@@ -25,7 +27,8 @@ impl<K, V> Default for SharedMap<K, V> {
 }
 
 impl<K: Ord, V> SharedMap<K, V> {
-    /// The part of a key, and the position in it: `Ok` if the key is there, `Err` if it would be inserted there.
+    /// Returns the index of the part for `key`, and the position within that part: `Ok` if the key is there, `Err` with
+    /// the insertion point if not.
     fn find<Q: Ord + ?Sized>(&self, key: &Q) -> (usize, Result<usize, usize>)
     where
         K: Borrow<Q>,

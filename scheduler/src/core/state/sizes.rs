@@ -1,8 +1,10 @@
-//! Sizes of jobs, and their limits.
+//! Size quotas for jobs: for the whole store, for each namespace, and for each audience (an app or actor type).
 //!
-//! Each limit has a reserve of two shares above it, because a workflow stores its next reminder before the last one
-//! ends. New workflows and small namespaces may use the first share, and running workflows both. In the store, all
-//! namespaces but the largest have two more shares, so that the largest cannot take theirs.
+//! A workflow stores its next reminder before the previous one is deleted, so it could not finish at a hard limit. Each
+//! quota therefore has a reserve of two *shares* of 5 % above it. New workflows may use one share, and running
+//! workflows both. Small namespaces may use one share of the store's quota. Jobs that qualify for the store's reserve
+//! get two more shares of it unless their namespace is the largest, so that the largest cannot use up the reserve of
+//! the others.
 
 use std::collections::HashMap;
 use std::hash::Hash;
@@ -14,28 +16,29 @@ use crate::core::model::job::{MAX_INLINE, Spec};
 use crate::core::model::key::Audience;
 use crate::core::model::reserved_types::{ACTIVITY_RESULT, is_of_workflows};
 
-/// A share of the reserve is this fraction of the limit.
+/// One share of the reserve is the quota divided by this number, but at least `MIN_SHARE` bytes.
 const SHARES: usize = 20;
 const MIN_SHARE: usize = 1 << 20;
-/// A namespace is small if it has at most this fraction of the limit.
+/// A namespace is small if its jobs take at most the store's quota divided by this number, that is 1 %.
 const SMALL: usize = 100;
-/// A quota from this size on limits nothing.
+/// A quota of at least this many bytes is treated as unlimited.
 const UNLIMITED: usize = usize::MAX / 4;
 
 /// Size limits in bytes, as [`Spec::size`] counts them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Quotas {
-    /// All jobs of all namespaces together.
+    /// The quota for all jobs of all namespaces together.
     pub total: usize,
-    /// The jobs of one app, and the reminders of one actor type.
+    /// The quota for the jobs of each app, and for the reminders of each actor type.
     pub each: usize,
-    /// The jobs of one namespace.
+    /// The quota for the jobs of each namespace.
     pub namespace: usize,
-    /// On the fullest volume.
+    /// How much free space the fullest volume of the cluster has.
     pub room: Room,
 }
 
-/// A size limit is exceeded. Sidecars look for upstream's text.
+/// The limit that a new job would exceed. Each message begins with the text of upstream's etcd, because sidecars match
+/// on it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NoRoom {
     #[error("etcdserver: mvcc: database space exceeded")]
@@ -48,7 +51,7 @@ pub enum NoRoom {
     OnVolume,
 }
 
-/// Sizes of all jobs, and of those with the namespace and the audience of a new one.
+/// The bytes in use that a new job is checked against: in the whole store, in its namespace, and in its audience.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::core) struct Usage {
     pub total: usize,
@@ -67,17 +70,18 @@ impl Add for Usage {
 impl Quotas {
     pub const NONE: Self = Self { total: usize::MAX, each: usize::MAX, namespace: usize::MAX, room: Room::Enough };
 
+    /// Whether a quota is set for each app and actor type.
     pub fn limits_each(&self) -> bool {
         self.each < UNLIMITED
     }
 
-    /// Whether an audience with jobs of this size has used four fifths of its quota.
+    /// Whether `size` bytes are more than 80 % of the quota for an app or actor type.
     pub fn is_almost_used(&self, size: usize) -> bool {
         size > self.each / 5 * 4
     }
 
-    /// Checks the limits for a job that adds `more` bytes to the store, and `own` to its audience. `is_largest` tells
-    /// whether no namespace has more jobs than its own.
+    /// Checks whether the job `spec` may be stored. It adds `more` bytes to the store and its namespace, and `own`
+    /// bytes to its audience. `is_largest` tells whether no other namespace uses more bytes than the job's.
     pub(in crate::core) fn check(
         &self,
         spec: &Spec,
@@ -97,7 +101,7 @@ impl Quotas {
         if exceeds(in_store) && (in_store == 0 || exceeds(in_store + 2) || is_largest()) {
             return Err(NoRoom::InStore);
         }
-        // A job that replaces another one needs space until the files are merged.
+        // Even a job that replaces another one needs disk space, until the files are merged.
         let is_modest = (shares == 2 || is_small) && spec.size() <= MAX_INLINE;
         if self.room == Room::Full || (self.room == Room::Short && !is_modest) {
             return Err(NoRoom::OnVolume);
@@ -111,7 +115,7 @@ impl Quotas {
     }
 }
 
-/// Sizes of jobs that are stored together.
+/// Running totals, in bytes, of the new jobs that are being collected for one log entry.
 #[derive(Clone, Debug, Default)]
 pub struct Sizes {
     total: usize,
@@ -145,7 +149,7 @@ impl Sizes {
     }
 }
 
-/// Removes the entry if nothing is left.
+/// Subtracts `size` from the entry for `key`, and removes the entry when it reaches zero.
 pub(in crate::core) fn subtract<K: Eq + Hash>(sizes: &mut HashMap<K, usize>, key: &K, size: usize) {
     if let Some(used) = sizes.get_mut(key) {
         *used -= size;

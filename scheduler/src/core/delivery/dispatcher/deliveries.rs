@@ -1,4 +1,6 @@
-//! Deliveries under way, on the streams of all replicas. A job usually has one at a time.
+//! The leader's table of the deliveries in flight, on the streams of all replicas. A job usually has at most one.
+//!
+//! Deliveries are also counted per namespace, and per audience: the app or actor type that receives them.
 
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, HashMap};
@@ -11,19 +13,21 @@ use crate::core::state::sizes::subtract;
 
 #[derive(Debug)]
 pub struct Delivery {
-    /// A [stub](Job::stub).
+    /// The delivered job as a [stub](Job::stub), that is, without large content.
     pub job: Arc<Job>,
     pub stream: StreamId,
-    /// The job was replaced, deleted or settled meanwhile. The result only makes room for other jobs.
+    /// Whether the job has changed in the log since it was delivered. The result then only frees capacity for other
+    /// jobs.
     pub is_stale: bool,
 }
 
-/// A job that is under way.
+/// The state of one job version that has deliveries in flight.
 #[derive(Debug, Default)]
 struct Running {
-    /// Number of its deliveries.
+    /// Number of deliveries in flight.
     deliveries: usize,
-    /// The current state of the job in the log, if it is due. It waits until the deliveries have ended.
+    /// The job's newer state from the log, if that is already due. It is delivered only after the current deliveries
+    /// have ended.
     next: Option<Arc<Job>>,
 }
 
@@ -45,7 +49,8 @@ impl Deliveries {
         self.under_way.insert(trigger, delivery);
     }
 
-    /// Ends a delivery. Also returns the current state of its job, if that waited for this end.
+    /// Removes and returns a delivery. If it was the last one of its job, also returns the newer state of the job that
+    /// was waiting for that.
     pub fn finish(&mut self, trigger: &Trigger) -> Option<(Delivery, Option<Arc<Job>>)> {
         let delivery = self.under_way.remove(trigger)?;
         let audience = &delivery.job.spec.target.audience;
@@ -61,7 +66,7 @@ impl Deliveries {
         self.under_way.len()
     }
 
-    /// Number of the deliveries of an audience, and of its namespace.
+    /// Returns the number of deliveries in flight for `audience`, and the number for its whole namespace.
     pub fn count_of(&self, audience: &Audience) -> (usize, usize) {
         let own = self.by_audience.get(audience).copied().unwrap_or_default();
         (own, self.by_namespace.get(&audience.namespace).copied().unwrap_or_default())
@@ -71,25 +76,26 @@ impl Deliveries {
         self.under_way.contains_key(trigger)
     }
 
-    /// The job has changed in the log. Returns whether this delivery is under way.
+    /// Marks a delivery as stale, because its job has changed in the log. Returns false if that delivery is not in
+    /// flight.
     pub fn set_stale(&mut self, trigger: &Trigger) -> bool {
         let Some(delivery) = self.under_way.get_mut(trigger) else { return false };
         (delivery.job, delivery.is_stale) = (delivery.job.emptied(), true);
         true
     }
 
-    /// Whether a job has any delivery.
+    /// Whether the job with this version has any delivery in flight.
     pub fn is_running(&self, version: Version) -> bool {
         self.running.contains_key(&version)
     }
 
-    /// Keeps a due job until its deliveries have ended.
+    /// Holds back a due job until its earlier deliveries have ended.
     pub fn set_next(&mut self, job: Arc<Job>) {
         let running = self.running.entry(job.version).or_default();
         running.next = Some(job);
     }
 
-    /// Removes a job that waits for the end of its deliveries. Returns whether it did.
+    /// Removes a job that `set_next` has held back. Returns whether it was there.
     pub fn remove_next(&mut self, job: &Job) -> bool {
         let next = self.running.get_mut(&job.version).map(|running| &mut running.next);
         next.and_then(|next| next.take_if(|next| next.trigger() == job.trigger())).is_some()
@@ -99,7 +105,7 @@ impl Deliveries {
         self.under_way.values()
     }
 
-    /// Jobs that wait for the end of their deliveries.
+    /// The jobs that `set_next` has held back.
     pub fn waiting(&self) -> impl Iterator<Item = &Arc<Job>> {
         self.running.values().filter_map(|running| running.next.as_ref())
     }

@@ -1,4 +1,4 @@
-//! Conditions that hold after every step. Tests and the simulation check them.
+//! Checks the invariants that must hold after every step of the dispatcher. Tests and the simulation call these checks.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -25,16 +25,18 @@ pub enum Violation {
 }
 
 impl Dispatcher {
-    /// All jobs that wait in memory.
+    /// All jobs that wait in memory: held back by a new leader, queued, at a concurrency limit, or behind an earlier
+    /// delivery.
     pub fn waiting(&self) -> impl Iterator<Item = &Arc<Job>> {
         self.held.values().chain(self.queues.jobs()).chain(self.limiter.waiting()).chain(self.deliveries.waiting())
     }
 
-    /// All jobs that are under way.
+    /// All jobs that are in flight.
     pub fn delivered(&self) -> impl Iterator<Item = &Arc<Job>> {
         self.deliveries.all().map(|delivery| &delivery.job)
     }
 
+    /// Returns the first invariant that does not hold, if any.
     pub fn check(&self) -> Result<(), Violation> {
         let mut seen = BTreeSet::new();
         let under_way = self.deliveries.all().filter(|delivery| !delivery.is_stale).map(|delivery| &delivery.job);
@@ -53,6 +55,7 @@ impl Dispatcher {
         self.check_limits()
     }
 
+    /// Checks for lost wake-ups: each queue whose jobs could be delivered must be ready, or have a timer.
     fn check_turns(&self) -> Result<(), Violation> {
         let has_stream = |audience: &Audience| self.streams.next(audience).is_some();
         let is_served = |audience: &Audience| {
@@ -63,6 +66,8 @@ impl Dispatcher {
         self.queues.forgotten(is_served).map_or(Ok(()), |version| Err(Violation::Forgotten(version)))
     }
 
+    /// Checks that the limiter counts exactly the deliveries in flight, and that no job is stuck at a limit that has
+    /// room.
     fn check_limits(&self) -> Result<(), Violation> {
         let mut under_way = HashMap::<LimitKey, usize>::new();
         for limit in self.deliveries.all().flat_map(|delivery| LimitKey::all(&delivery.job.spec)) {

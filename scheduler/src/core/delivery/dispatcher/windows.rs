@@ -1,6 +1,7 @@
-//! Which of the stored jobs the leader has in memory: for each audience with a stream, the earliest ones.
+//! Tracks which of the stored jobs the leader has in memory, and when it must read more from disk.
 //!
-//! The dispatcher has every job of an audience that is due before its first unread one. It may have some later ones.
+//! Each audience (an app or actor type) with a stream has a *window*: its earliest jobs, in the order in which they are
+//! due. The dispatcher has every job before the window's `unread` mark, and may have some later ones.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
@@ -12,27 +13,30 @@ use crate::core::model::job::{Job, Trigger};
 use crate::core::model::key::Audience;
 use crate::core::state::job_view::{Portion, Read};
 
-/// Jobs that are due later stay on the disk.
+/// Only jobs that are due within this time are loaded into memory.
 const HORIZON: SignedDuration = SignedDuration::from_mins(1);
-/// Jobs are read at least so long before they are due, if there is room.
+/// A read begins this long before the first unread job is due, provided that the queue has room.
 const AHEAD: SignedDuration = SignedDuration::from_secs(15);
 
-/// What has happened since a read was requested. Its answer may be from any moment since.
+/// A read from disk that is in progress, with the changes since it was requested. The read may see the store at any
+/// moment after the request, so its result is corrected with these changes.
 #[derive(Debug)]
 struct Reading {
     number: u64,
+    /// Triggers that changes have invalidated. They are dropped from the result.
     gone: HashSet<Trigger>,
+    /// Jobs beyond the `unread` mark that were stored meanwhile. They are added to the result.
     came: Queue,
 }
 
 #[derive(Debug)]
 struct Window {
-    /// Streams for the audience.
+    /// Number of open streams for the audience.
     streams: usize,
-    /// No job before this is missing; `None` if none is.
+    /// The earliest position at which a job may be on disk only. `None` if all jobs of the audience are in memory.
     unread: Option<Trigger>,
     reading: Option<Reading>,
-    /// Key of its entry in `timers`.
+    /// When the next read is planned, which is also the key of this audience in `Windows::timers`.
     timer: Option<Timestamp>,
 }
 
@@ -49,7 +53,7 @@ fn after(time: Timestamp, duration: SignedDuration) -> Timestamp {
 }
 
 impl Windows {
-    /// Counts a new stream.
+    /// Counts a new stream of an audience. The first stream opens the window, with all jobs unread.
     pub fn open(&mut self, audience: &Audience) {
         let new = Window { streams: 0, unread: Some(Trigger::FIRST), reading: None, timer: None };
         self.open.entry(audience.clone()).or_insert(new).streams += 1;
@@ -73,12 +77,12 @@ impl Windows {
         self.open.contains_key(audience)
     }
 
-    /// The first job of an audience that may be missing.
+    /// The earliest position at which a job of the audience may be on disk only. `None` if all are in memory.
     pub fn unread(&self, audience: &Audience) -> Option<Trigger> {
         self.open.get(audience).map_or(Some(Trigger::FIRST), |window| window.unread)
     }
 
-    /// A job has changed in the log.
+    /// Notes that this state of a job was replaced in the log, so that a read in progress does not bring it back.
     pub fn forget(&mut self, job: &Job) {
         if let Some(Window { reading: Some(reading), .. }) = self.open.get_mut(&job.spec.target.audience) {
             reading.came.remove(&job.trigger());
@@ -86,7 +90,8 @@ impl Windows {
         }
     }
 
-    /// Returns whether the dispatcher must keep a stored job. Otherwise it is read when its time comes.
+    /// Decides whether a stored job belongs in the window, and so must be kept in memory. If not, the `unread` mark is
+    /// made to cover it, so that it is read later.
     pub fn includes(&mut self, job: &Arc<Job>, now: Timestamp) -> bool {
         let (Some(window), trigger) = (self.open.get_mut(&job.spec.target.audience), job.trigger()) else {
             return false;
@@ -104,13 +109,14 @@ impl Windows {
         is_soon
     }
 
-    /// The dispatcher does not keep this job after all.
+    /// Notes that the dispatcher has dropped a job from memory, so that it is read again later.
     pub fn evict(&mut self, job: &Arc<Job>) {
         let (Some(window), trigger) = (self.open.get_mut(&job.spec.target.audience), job.trigger()) else { return };
         window.unread = Some(window.unread.map_or(trigger, |unread| unread.min(trigger)));
     }
 
-    /// The dispatcher has room for `most` more bytes of an audience. Returns the read if it is time for one.
+    /// Starts a read of up to `most` bytes for an audience, and returns it. Returns `None` if a read is in progress or
+    /// nothing is unread. If it is too early to read, sets a timer instead.
     pub fn plan(&mut self, audience: &Audience, now: Timestamp, most: usize) -> Option<Read> {
         let window = self.open.get_mut(audience).filter(|window| window.reading.is_none())?;
         let from = window.unread?;
@@ -136,7 +142,8 @@ impl Windows {
         })
     }
 
-    /// Takes the answer to a read. Returns its jobs as they are now, for [`Self::includes`].
+    /// Takes the result of a read, and returns its jobs, corrected for the changes since the request. Pass each to
+    /// [`Self::includes`]. The result of an obsolete read is ignored.
     pub fn received(&mut self, Portion { read, jobs, next, .. }: Portion) -> Queue {
         let window = self.open.get_mut(&read.audience);
         let Some(Window { unread, reading, .. }) = window else { return Queue::new() };
@@ -150,12 +157,12 @@ impl Windows {
         came
     }
 
-    /// When [`Self::next_due`] has an audience.
+    /// The time of the earliest timer, from which [`Self::next_due`] returns an audience.
     pub fn next_at(&self) -> Option<Timestamp> {
         self.timers.first().map(|(at, _)| *at)
     }
 
-    /// The next audience for which it may be time to read.
+    /// Removes the earliest timer if it has expired, and returns the audience for which a read may now be due.
     pub fn next_due(&mut self, now: Timestamp) -> Option<Audience> {
         self.next_at().filter(|at| *at <= now)?;
         let (_, audience) = self.timers.pop_first()?;
