@@ -28,22 +28,23 @@ pub use leader_client::{LEADER_WAIT_TIMEOUT, LeaderClient};
 pub use leader_service::LeaderService;
 pub use sidecar_service::SidecarService;
 
-/// Size limit of a message on a stream in bytes. A result has some ten, and a thousand actor types have less.
+/// Size limit in bytes of a message from a sidecar on its job stream. A result has about ten bytes, and even a first
+/// message with a thousand actor types stays below the limit.
 const MAX_STREAM_MESSAGE: usize = 256 << 10;
 
 /// Serves the [`SidecarService`], and limits the memory that each namespace can use.
 #[derive(Clone)]
 pub struct SidecarServer {
     service: SchedulerServer<SidecarService>,
-    /// `None` without `--placement-enabled`.
+    /// The handler of actor placement streams. `None` without `--placement-enabled`.
     placement: Option<PlacementService>,
     budgets: Budgets,
-    /// Size limit of a request.
+    /// Size limit of a request, in bytes.
     longest: usize,
 }
 
 impl SidecarServer {
-    /// `job`: size limit of a job.
+    /// Creates the server. `job` is the size limit of one job, in bytes.
     pub fn new(service: SidecarService, placement: Option<PlacementService>, job: usize) -> Self {
         let service = SchedulerServer::new(service).max_encoding_message_size(usize::MAX);
         Self { service, placement, budgets: Budgets::new(job), longest: job + BESIDES_CONTENT }
@@ -81,7 +82,7 @@ impl grpc_server::Connection for Connection {
         if let Some((placement, last_read)) =
             self.placement.as_ref().filter(|_| request.uri().path() == RENDEZVOUS_PATH)
         {
-            // Boxed, because all other calls would have its size.
+            // Boxed, because otherwise the future of every other call would be as large as this one.
             return Box::pin(placement.answer_rendezvous(&self.peer, request.into_body(), last_read.clone())).await;
         }
         let reservation = Arc::new(Reservation::new(self.budget.clone()));

@@ -1,21 +1,21 @@
-//! Owns the streams of this replica and, while it leads, the [`Dispatcher`](crate::core::Dispatcher). One task passes
-//! events to the core and carries out its commands.
+//! The *hub* is the task that owns this replica's job streams to sidecars and, while the replica leads, the
+//! [`Dispatcher`](crate::core::Dispatcher). It passes events to the core, and carries out the resulting commands.
 //!
-//! The task never waits for another replica. Deliveries and records go to queues, and the changes of the log come back
-//! in order.
+//! The hub never waits for another replica. Deliveries and records go to queues, and the changes from the Raft log come
+//! back in order.
 //!
-//! | module | has |
+//! | module | contents |
 //! |---|---|
 //! | `input` | messages to the hub, and the handle that sends them |
-//! | `leading`, `following` | what the hub does for the whole cluster, and with its connection to the leader |
-//! | `leader` | what it keeps while this replica leads |
+//! | `leading`, `following` | what the hub does as the leader, and as a follower |
+//! | `leader` | the state that exists only while this replica leads |
 //! | `connections` | opens the connections between the leader and its followers |
 //! | `followers`, `follower_queue`, `leader_link` | the state of these connections at both ends |
 //! | `messages` | converts the messages on them |
 //! | `streams` | the streams of this replica |
-//! | `reads` | jobs from the disk for the dispatcher |
-//! | `writer` | records for the log |
-//! | `times` | time limits for the loss of a leader or follower |
+//! | `reads` | reads jobs from disk for the dispatcher |
+//! | `writer` | batches records into log entries, and proposes them |
+//! | `times` | timeouts for the loss of a leader or follower |
 
 mod connections;
 mod follower_queue;
@@ -61,13 +61,13 @@ use crate::replica::Replica;
 use crate::storage::limits::Limits;
 use crate::storage::replicated_state::{ReplicatedState, Update};
 
-/// Messages that may wait for the hub. Senders then wait as well.
+/// Capacity of the hub's inbox, in messages. When it is full, senders wait.
 const INBOX_CAPACITY: usize = 1024;
-/// Interval at which concurrency limits are reported. The waiting jobs are counted each time.
+/// Interval at which the metrics of concurrency limits are updated. Each update has to count the waiting jobs.
 const LIMITS_INTERVAL: Duration = Duration::from_secs(5);
-/// Interval of checks while a connection to a follower is congested.
+/// Interval at which the leader checks whether a congested connection to a follower has room again.
 const CONGESTION_INTERVAL: Duration = Duration::from_millis(5);
-/// Messages that are handled before the next entry of the log is proposed.
+/// Maximum number of inbox messages that are handled before the next log entry is proposed.
 const INPUTS_AT_ONCE: usize = 256;
 
 pub struct HubParts {
@@ -86,11 +86,11 @@ pub struct Hub {
     parts: HubParts,
     leadership: watch::Receiver<Leadership>,
     inbox: mpsc::Receiver<Input>,
-    /// For tasks that read streams.
+    /// A handle to this hub, for the tasks that read from streams and followers.
     handle: HubHandle,
     /// The list of replicas for sidecars.
     hosts: watch::Sender<HostList>,
-    /// This replica in that list.
+    /// This replica's own entry in the list of replicas.
     listed: Listed,
     tracker: DeliveryTracker,
     streams: Streams,
@@ -98,22 +98,24 @@ pub struct Hub {
     /// When a sidecar's stream last ended.
     stream_ended: Option<Instant>,
     leader_link: LeaderLink,
-    /// When streams may have broken because this replica was away.
+    /// Set when this replica reconnects after a long time without a leader: the period in which the same outage may
+    /// also have broken its sidecars' streams.
     absence: Option<Range<Instant>>,
     followers: Followers,
     /// `None` unless this replica leads.
     leader: Option<Leader>,
     writer: Writer,
-    /// When the states of concurrency limits were reported.
+    /// When the metrics of concurrency limits were last updated.
     reported: Instant,
-    /// Callers that wait until no delivery is under way on this replica, and the log contains all results. `None`
+    /// Callers that wait until no delivery is in flight on this replica, and the log contains all results. `None`
     /// unless the process is about to stop.
     drains: Option<Vec<oneshot::Sender<()>>>,
-    /// Callers that wait until sidecars have left this replica. `None` while it wants to be listed.
+    /// Callers that wait until this replica is out of the list and its sidecars have disconnected. `None` unless the
+    /// replica has withdrawn from the list.
     withdrawals: Option<Vec<oneshot::Sender<()>>>,
     /// Callers that wait until the leader knows that this replica has ended its streams.
     leaving: Vec<oneshot::Sender<()>>,
-    /// See [`Hub::simulated`].
+    /// Set only in simulations; see [`Hub::simulated`].
     simulated_window: Option<usize>,
 }
 
@@ -148,7 +150,8 @@ impl Hub {
         (hub, handle)
     }
 
-    /// Gives the dispatcher another window, and checks its invariants after each step.
+    /// For simulations: sets the dispatcher's window, the bytes of jobs that it queues per app or actor type, and
+    /// checks its invariants after each step.
     #[must_use]
     pub fn simulated(self, window: usize) -> Self {
         Self { simulated_window: Some(window), ..self }
@@ -156,14 +159,15 @@ impl Hub {
 
     /// Runs until `stop` is cancelled, then closes all streams.
     pub async fn run(mut self, stop: CancellationToken) -> Result<(), BoxError> {
-        // Other tasks stop at the same time, and close their channels.
+        // An error during shutdown is ignored: other tasks stop at the same time, and close their channels.
         if let Some(Err(error)) = stop.run_until_cancelled(self.work()).await
             && !stop.is_cancelled()
         {
             return Err(error);
         }
         self.end_streams();
-        // A sidecar of 1.16 or 1.17 exits if the stream for this list ends without one.
+        // A sidecar of 1.16 or 1.17 exits if its `WatchHosts` stream ends before any list was sent. So publish a list
+        // with just this replica.
         if self.hosts.borrow().replicas.is_empty() {
             let replicas = [(self.parts.address.clone(), self.listed.clone())].into();
             self.set_hosts(HostList { replicas, is_stand_in: true, ..HostList::default() });
@@ -177,14 +181,16 @@ impl Hub {
         let (mut timer, mut inputs) = (pin!(tokio::time::sleep(Duration::ZERO)), Vec::new());
         loop {
             let pause = self.pause();
-            // A timer that is too early costs less than setting it for each event.
+            // A running timer is only ever moved to an earlier time. Waking too early costs less than resetting it for
+            // each event.
             if let Some(wake) = pause.and_then(|pause| Instant::now().checked_add(pause))
                 && (timer.is_elapsed() || wake < timer.deadline())
             {
                 timer.as_mut().reset(wake);
             }
             let reads = OptionFuture::from(self.leader.as_mut().map(|leader| leader.reads.next()));
-            // In a fixed order, so that a simulation can be repeated. Each input delivers due jobs, as the timer does.
+            // Poll in a fixed order, so that simulations are reproducible. The timer comes last, which is safe because
+            // handling any input also delivers due jobs.
             tokio::select! {
                 biased;
                 _ = check.tick() => self.check()?,
@@ -211,13 +217,15 @@ impl Hub {
         }
     }
 
-    /// How long the leader may wait for the next event.
+    /// How long the hub may sleep before the leader has work to do. `None` if it is not the leader or has nothing
+    /// planned.
     fn pause(&self) -> Option<Duration> {
         let due = self.leader.as_ref()?.dispatcher.pause(self.parts.replica.clock.read());
         let congestion = self.followers.are_congested().then_some(CONGESTION_INTERVAL);
         [due, congestion, self.writer.pause()].into_iter().flatten().min()
     }
 
+    /// The periodic check of the disk, leadership, connections, stalled streams, list of replicas and metrics.
     fn check(&mut self) -> Result<(), DiskError> {
         self.parts.replica.machine.with(|state| state.jobs().check())?;
         self.check_leadership();
@@ -225,7 +233,7 @@ impl Hub {
         self.writer.resume();
         let is_drained = self.streams.is_idle() && self.tracker.is_settled();
         if let Some(waiting) = self.drains.as_mut().filter(|_| is_drained) {
-            // The callers wait until their senders are dropped.
+            // Dropping the senders wakes the callers.
             waiting.clear();
         }
         for change in self.streams.check_reading() {
@@ -252,7 +260,8 @@ impl Hub {
         Ok(())
     }
 
-    /// Closes silent connections, and asks the leader whether it still leads.
+    /// Closes silent connections between replicas, and sends the periodic messages: a follower's heartbeat, and the
+    /// leader's survey of clocks and volumes.
     fn check_connections(&mut self) {
         for replica in self.followers.lost() {
             tracing::info!(replica, "follower disconnected");
@@ -295,6 +304,7 @@ impl Hub {
         self.hosts.send_if_modified(|known| std::mem::replace(known, list) != *known);
     }
 
+    /// Processes the log entries that were applied since the last call.
     fn read_updates(&mut self) {
         let updates = self.parts.replica.machine.with(ReplicatedState::take_updates);
         for update in updates {
@@ -394,7 +404,7 @@ impl Hub {
         }
     }
 
-    /// Ends all streams before the process stops. `ended` is dropped once the leader knows it.
+    /// Ends all streams before the process stops. `ended` is dropped once the leader knows that they are closed.
     fn leave(&mut self, ended: oneshot::Sender<()>) {
         self.end_streams();
         // Leadership may have been handed over a moment ago.

@@ -1,4 +1,5 @@
-//! Reads and writes the jobs. Most of it works only on the leader.
+//! The interface through which request handlers read and write jobs. Most methods work only on the leader, and fail
+//! with `Refusal::NotLeading` elsewhere.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -18,25 +19,27 @@ use crate::storage::format;
 use crate::storage::limits::Limits;
 use crate::storage::replicated_state::{ApplyResult, FORMAT_2};
 
-/// Number and size of the jobs that are deleted in one step. Other requests are served between two steps.
+/// Maximum number of jobs that a bulk deletion removes in one batch. Other requests are served between batches.
 const AT_ONCE: usize = 1000;
+/// Size in bytes of the jobs after which a batch of a bulk deletion is closed.
 const SIZE_AT_ONCE: usize = 4 << 20;
-/// How long a follower waits for a large job that it is to deliver, and how often it looks.
+/// How long a follower that must deliver a job waits for that job to be replicated to its own store.
 const ARRIVAL_TIMEOUT: Duration = Duration::from_secs(30);
+/// Interval at which the follower checks for the job during `ARRIVAL_TIMEOUT`.
 const ARRIVAL_CHECK: Duration = Duration::from_millis(10);
 
-/// Access to the jobs. Clones share them.
+/// A handle for reading and writing jobs. All clones use the same store.
 #[derive(Clone)]
 pub struct JobStore {
     replica: Replica,
     hub: HubHandle,
     limits: Limits,
-    /// Uploads whose requests still run here.
+    /// The uploads (contents of large jobs, written in parts) whose requests are still running on this replica.
     uploads: Arc<Mutex<HashSet<UploadId>>>,
     request: Option<RequestId>,
 }
 
-/// Keeps the parts of an upload from being discarded.
+/// A guard that keeps the parts of an upload from being discarded as unused.
 struct Uploading<'a>(&'a JobStore, UploadId);
 
 impl Drop for Uploading<'_> {
@@ -50,7 +53,8 @@ impl JobStore {
         Self { replica, hub, limits, uploads: Arc::default(), request: None }
     }
 
-    /// The same jobs, of which all repetitions of this request together change each at most once.
+    /// Returns a handle whose writes carry the id `request`, so that retries of that request change each job at most
+    /// once.
     #[must_use]
     pub fn once(&self, request: Option<RequestId>) -> Self {
         Self { request, ..self.clone() }
@@ -60,7 +64,7 @@ impl JobStore {
         &self.limits
     }
 
-    /// The time for jobs.
+    /// The current time for schedules, which may differ from a wall clock that is not trusted.
     pub fn now(&self) -> Timestamp {
         self.replica.clock.read().clock
     }
@@ -73,11 +77,11 @@ impl JobStore {
     /// Waits until this replica does not lead.
     pub async fn until_not_leading(&self) {
         let mut leadership = self.replica.node.leadership();
-        // It fails if Raft has stopped.
+        // An error means that Raft has stopped, and then this replica does not lead either.
         drop(leadership.wait_for(|now| !matches!(now, Leadership::Leading { .. })).await);
     }
 
-    /// Gives access to all jobs on the leader. No record is applied meanwhile.
+    /// Calls `look` with all jobs, under a lock that keeps records from being applied. Fails unless this replica leads.
     pub fn read<T>(&self, look: impl FnOnce(&Jobs) -> T) -> Result<T, Refusal> {
         let seen = self.replica.machine.with(|state| {
             let seen = look(state.jobs());
@@ -87,7 +91,8 @@ impl JobStore {
         if self.leads() { Ok(seen) } else { Err(Refusal::NotLeading) }
     }
 
-    /// Reads the jobs of the leader as they are now, on a thread that may wait for the disk.
+    /// Calls `look` with a snapshot of the jobs, on a thread that may wait for the disk. Fails unless this replica
+    /// leads.
     pub async fn search<T: Send + 'static>(
         &self,
         look: impl FnOnce(&JobView) -> Result<T, Refusal> + Send + 'static,
@@ -109,7 +114,7 @@ impl JobStore {
         self.replica.compute(search).await.map_err(|_| Refusal::Closing)?
     }
 
-    /// Size of all jobs for an audience, as far as this replica knows them.
+    /// Total bytes of the jobs of an app or actor type, according to this replica's store. Also works on a follower.
     pub fn size_of(&self, audience: &Audience) -> usize {
         self.replica.machine.with(|state| state.jobs().size_of(audience))
     }
@@ -121,7 +126,8 @@ impl JobStore {
         Some(audiences.len() > self.hub.unserved(audiences).await?.len())
     }
 
-    /// Size of the content of a large job, as far as this replica knows it.
+    /// Size in bytes of the content of a job that is stored in parts, according to this replica's store. `None` for
+    /// other jobs.
     pub fn upload_size(&self, key: &str) -> Option<usize> {
         let jobs = self.replica.machine.with(|state| state.jobs().apart());
         Some(jobs.get(key)?.spec.upload?.size)
@@ -141,12 +147,14 @@ impl JobStore {
         self.search(move |jobs| Ok(jobs.get(&key).and_then(|job| jobs.whole(job)))).await
     }
 
-    /// Whether the job with this key is probably that of the same call, whose answer its sidecar did not wait for.
+    /// Whether the stored job with the key of `new` was probably created by an earlier attempt of the same call.
+    /// Sidecars cancel and retry their calls when the list of replicas changes.
     pub async fn is_repeated(&self, new: &Spec) -> Result<bool, Refusal> {
         Ok(self.hub.sidecars_reconnect() && self.get(&new.key).await?.is_some_and(|job| may_repeat(new, &job.spec)))
     }
 
-    /// Converts the selected jobs, with their whole content and in the order of their keys.
+    /// Lists the selected jobs in the order of their keys, passing each with its whole content through `convert`. Fails
+    /// if they are too large to hold in memory.
     pub async fn list<T: Send + 'static>(
         &self,
         selection: Selection,
@@ -167,7 +175,8 @@ impl JobStore {
         .await
     }
 
-    /// Deletes selected jobs, and shows each to `deleted`. They lack their content.
+    /// Deletes the selected jobs in batches, and calls `deleted` with each one. The jobs that it gets may lack their
+    /// content.
     pub async fn delete(&self, selection: &Selection, mut deleted: impl FnMut(Arc<Job>)) -> Result<(), Refusal> {
         let mut next = Some(Arc::<str>::from(&*selection.prefix));
         while let Some(from) = next.take() {
@@ -195,7 +204,7 @@ impl JobStore {
 
     /// Writes all records or none, and returns the result of each. Refuses new jobs if a size limit is exceeded.
     ///
-    /// The content of large jobs is written before, in parts that take turns with the records of others.
+    /// The content of large jobs is written first, in parts that are interleaved with the records of other requests.
     pub async fn write(&self, mut records: Vec<JobRecord>) -> Result<Vec<ApplyResult>, Refusal> {
         if !self.leads() {
             return Err(Refusal::NotLeading);
@@ -221,7 +230,8 @@ impl JobStore {
         self.hub.write(&records).await
     }
 
-    /// Raises the format if these bytes of jobs do not fit into format 1, or soon no more will.
+    /// Tries to raise the store from format 1 if `size` bytes of new jobs are too many for one log entry, or would fill
+    /// more than 80 % of what format 1 can hold.
     async fn raise_format_for(&self, size: usize) {
         if size == 0 || self.replica.format() >= FORMAT_2 {
             return;
@@ -241,7 +251,8 @@ impl JobStore {
         Ok(uploading)
     }
 
-    /// Keeps imported jobs that lack their finished ticks from being delivered for a while.
+    /// Signals that an import is running. Until it has ended, imported jobs whose counters of finished ticks may still
+    /// arrive are not delivered.
     pub async fn importing(&self) {
         self.hub.send(Input::Importing).await;
     }
@@ -256,7 +267,8 @@ impl JobStore {
         Ok(())
     }
 
-    /// Adds the content to a stub or a large job that this replica is to deliver. `None` if it was replaced or deleted since.
+    /// Returns the job with its whole content from this replica's store, for a delivery. Also works on a follower,
+    /// which first waits until its log has caught up. `None` if the job was replaced or deleted since.
     pub async fn fetch(&self, job: Arc<Job>) -> Result<Option<Arc<Job>>, Refusal> {
         let arrived = async {
             loop {
@@ -264,7 +276,7 @@ impl JobStore {
                 if jobs.last_version() >= job.version {
                     return jobs;
                 }
-                // Only the hub is told when entries are applied.
+                // Poll, because only the hub is notified when entries are applied.
                 tokio::time::sleep(ARRIVAL_CHECK).await;
             }
         };

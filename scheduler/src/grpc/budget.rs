@@ -1,7 +1,7 @@
-//! Limits the memory for requests and answers of each namespace.
+//! Limits the memory that the requests and responses of each namespace may use on a replica.
 //!
-//! A job may have some megabytes, a list may contain all jobs of an app, and each sidecar may send hundreds of requests
-//! at the same time.
+//! Without a limit, one tenant could exhaust the memory: a job may have many megabytes, a list may contain all jobs of
+//! an app, and each sidecar may send hundreds of requests at the same time.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher as _, Hash};
@@ -23,40 +23,45 @@ use tonic::{Request, Status};
 
 use crate::grpc::status::Refusal;
 
-/// Size of each part of a budget in bytes, unless two of the largest jobs need more.
+/// Bytes that a namespace may use for requests, and again for lists. `budget_for` raises it if two jobs of the maximum
+/// size need more.
 const BUDGET: usize = 256 << 20;
-/// A request may be so much larger than the content of its job.
+/// Bytes by which a request may exceed the size limit of a job's content.
 pub const BESIDES_CONTENT: usize = 64 << 10;
-/// Memory for an actor type or a limit, and for each stream that names it.
+/// Bytes charged once for each distinct actor type or concurrency limit that the streams of a namespace name.
 const NAME: usize = 2 << 10;
+/// Additional bytes that each stream is charged for each actor type or limit that it names.
 const NAME_IN_STREAM: usize = 160;
 /// How long a list waits for other lists of its namespace to be sent.
 const LIST_WAIT_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// The memory for a namespace on this replica, or for an address without mTLS. A permit stands for one byte.
+/// The memory budget of one namespace on this replica, or without mTLS, of one client address. Its semaphores have one
+/// permit per byte.
 #[derive(Debug)]
 pub struct Budget {
-    /// For requests, and for unsent messages of streams.
+    /// The pool for requests, and for the unsent messages of streams.
     requests: Semaphore,
-    /// For lists. They wait until there is memory for them.
+    /// The pool for lists and other large responses. They wait until it has room, instead of failing at once.
     lists: Semaphore,
-    /// For the content of large jobs that are delivered. It has half the size, so that their messages fit in `requests`.
+    /// The pool for job content that is read from the store for a delivery. It has half the size of `requests`, so that
+    /// the resulting messages fit in there.
     deliveries: Arc<Semaphore>,
     size: usize,
-    /// How many streams name each actor type and limit, by its hash. Each is charged once.
+    /// For each actor type and concurrency limit, keyed by its hash, the number of streams that name it. `NAME` is
+    /// charged once per entry.
     names: Mutex<HashMap<u64, usize>>,
-    /// Size limit of a job.
+    /// Size limit of one job, in bytes.
     job: usize,
 }
 
 impl Budget {
-    /// Waits for the memory for a large job.
+    /// Waits until `bytes` of memory are available for the content of a job that is about to be delivered.
     pub async fn for_delivery(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
         self.deliveries.clone().acquire_many_owned(permits(bytes.min(self.size / 2))).await.ok()
     }
 }
 
-/// Size of each part of a budget, if jobs may have `job` bytes.
+/// The size in bytes of the pools for requests and for lists, given the size limit of one job.
 pub fn budget_for(job: usize) -> usize {
     BUDGET.max(2 * (job + BESIDES_CONTENT))
 }
@@ -65,7 +70,7 @@ pub fn budget_for(job: usize) -> usize {
 #[derive(Clone, Debug, Default)]
 pub struct Budgets {
     in_use: Arc<PerTenant<Budget>>,
-    /// Size limit of a job.
+    /// Size limit of one job, in bytes.
     job: usize,
 }
 
@@ -83,10 +88,11 @@ impl Budgets {
     }
 }
 
-/// The memory that a request uses of its budget. It is released when the request and its answer are dropped.
+/// The memory that one request has reserved from its namespace's budget. It is released when both the request and its
+/// response are dropped.
 #[derive(Debug)]
 pub struct Reservation {
-    /// Of the first message of the request, as it was sent.
+    /// The length in bytes of the request's first message, as announced in its gRPC header.
     first_length: OnceLock<usize>,
     budget: Arc<Budget>,
     for_requests: AtomicUsize,
@@ -95,7 +101,8 @@ pub struct Reservation {
 }
 
 impl Reservation {
-    /// Whether the first message was sent with fields that decoding has dropped.
+    /// Whether the first message had fields that this release does not know. That is assumed if `decoded` encodes to
+    /// fewer bytes than were sent.
     pub fn has_lost_fields(&self, decoded: &impl prost::Message) -> bool {
         self.first_length.get().is_some_and(|sent| *sent > decoded.encoded_len())
     }
@@ -126,7 +133,7 @@ impl Reservation {
         Ok(())
     }
 
-    /// Reserves the memory that the leader needs for an actor type or a limit of a stream.
+    /// Reserves the memory that the leader needs to track one actor type or concurrency limit that a job stream names.
     pub fn reserve_name(&self, name: impl Hash) -> Result<(), Refusal> {
         self.reserve(NAME_IN_STREAM)?;
         let mut names = self.budget.names.lock();
@@ -176,21 +183,23 @@ fn permits(bytes: usize) -> u32 {
     bytes.try_into().unwrap_or(u32::MAX)
 }
 
-/// The part of a body for which memory is reserved.
+/// Which bytes of a body are charged to the reservation.
 #[derive(Debug)]
 enum Metered {
-    /// None, but the length of the first message is noted.
+    /// No bytes are charged, but the length of the first message is recorded.
     FirstLength,
-    /// Like `All`, before the first bytes, which tell the size of the message.
+    /// The initial state of a request body. The first frame announces the size of the message, which is checked before
+    /// switching to `All`.
     Begin,
-    /// All bytes, until the reservation is dropped.
+    /// Every frame is charged until the reservation is dropped.
     All,
-    /// The last frame. A connection requests the next one when it has sent almost all of this one.
+    /// Only the latest frame, of this size, is charged. A connection polls for the next frame once it has sent almost
+    /// all of the previous one.
     Last(usize),
     None,
 }
 
-/// The body of a request or an answer. Keeps the reservation until it is dropped.
+/// The body of a request or response, whose bytes are charged to a reservation. It keeps the reservation alive.
 #[derive(Debug)]
 pub struct MeteredBody {
     body: Body,
@@ -199,22 +208,25 @@ pub struct MeteredBody {
 }
 
 impl MeteredBody {
-    /// The body of a request. Its message is in memory until the answer.
+    /// Wraps the body of a unary request. It is charged in full, because its message stays in memory until the
+    /// response.
     pub fn request(body: Body, reservation: Arc<Reservation>) -> Body {
         Body::new(Self { body, reservation, metered: Metered::Begin })
     }
 
-    /// The messages of a sidecar on a stream. They are small, and none is kept.
+    /// Wraps the messages that a sidecar sends on its job stream. They are not charged, because they are small and none
+    /// is kept.
     pub fn results(body: Body, reservation: Arc<Reservation>) -> Body {
         Body::new(Self { body, reservation, metered: Metered::FirstLength })
     }
 
-    /// The body of an answer for which memory was reserved before.
+    /// Wraps the body of a unary response. It is not charged, because any memory for it was reserved beforehand.
     pub fn answer(body: Body, reservation: Arc<Reservation>) -> Body {
         Body::new(Self { body, reservation, metered: Metered::None })
     }
 
-    /// The body of a stream. The stream ends with an error if there is no memory for its next message.
+    /// Wraps the messages to a sidecar on its job stream. The stream ends with an error if the budget has no room for
+    /// the next one.
     pub fn stream(body: Body, reservation: Arc<Reservation>) -> Body {
         Body::new(Self { body, reservation, metered: Metered::Last(0) })
     }
@@ -248,7 +260,7 @@ impl hyper::body::Body for MeteredBody {
                 check_size(data, reservation.budget.job).and_then(|()| reservation.reserve(size))
             }
             Metered::Last(bytes) => {
-                // A job may be from a time with a higher limit.
+                // Cap the charge, because the job may have been stored when the size limit was higher.
                 let size = size.min(reservation.budget.size / 2);
                 reservation.reserve(size).map(|()| *bytes = size)
             }

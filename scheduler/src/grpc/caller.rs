@@ -1,10 +1,12 @@
-//! Authorization: an app may act only for itself.
+//! Authorizes the requests of sidecars. With mTLS, the namespace and app id in a request must match the caller's
+//! certificate, so an app can act only for itself.
 
 use identity::Caller;
 
 use crate::grpc::status::Refusal;
 
-/// Checks whether the caller may act for an app.
+/// Checks that `caller` may act for the app `app_id` in `namespace`. Without mTLS, it is enough that both names are
+/// given.
 pub fn authorize(caller: &Caller, namespace: &str, app_id: &str) -> Result<(), Refusal> {
     match caller {
         _ if namespace.is_empty() || app_id.is_empty() => Err(Refusal::Nameless),

@@ -1,5 +1,7 @@
-//! Turns the deliveries of a stream into messages. The content of a stub or a large job is read only now, by the replica
-//! that has the stream, and within the memory of its namespace.
+//! Turns the deliveries that are queued for a sidecar's job stream into gRPC messages.
+//!
+//! A job may be queued without its content. The content is then read from this replica's store just before sending, and
+//! is charged to the memory budget of the namespace.
 
 use std::sync::Arc;
 
@@ -21,7 +23,8 @@ pub struct Messages {
     jobs: JobStore,
     hub: HubHandle,
     budget: Option<Arc<Budget>>,
-    /// For the last message. The connection asks for the next one when it has sent that.
+    /// The memory reserved for the previous message. It is released when the connection polls for the next one, by when
+    /// that message has been sent.
     memory: Option<OwnedSemaphorePermit>,
 }
 
@@ -47,7 +50,8 @@ impl Messages {
             let whole = if lacks_content { Box::pin(self.fetch(job)).await } else { Ok(Some(job)) };
             match whole.transpose() {
                 Some(job) => return Some(job.map(|job| wire::delivery(id, &job))),
-                // The job was replaced or deleted, so the result changes nothing.
+                // The job was replaced or deleted. A made-up failure ends the delivery, and changes nothing in the
+                // store.
                 None => self.hub.send(Input::StreamResult { stream, id, outcome: Outcome::Failed }).await,
             }
         }

@@ -1,5 +1,5 @@
-//! Carries new jobs from a follower to the leader on one stream, because a call for each would cost more than storing
-//! the job.
+//! Forwards small `ScheduleJob` requests from a follower to the leader on one shared gRPC stream, because a separate
+//! call for each would cost more than storing the job.
 
 use std::collections::HashMap;
 use std::iter;
@@ -22,7 +22,7 @@ use crate::core::RequestId;
 
 /// Size limit of a request on the stream in bytes. A larger one would delay those behind it.
 const MAX_SIZE: usize = 16 << 10;
-/// Number of requests that a follower may have under way. As many more may wait in its queue.
+/// Maximum number of requests that a follower has in flight on the stream. As many again may wait in its queue.
 const MAX_UNDER_WAY: usize = 1024;
 
 struct Waiting {
@@ -57,8 +57,8 @@ impl JobStream {
         self.address == address && !self.queue.is_closed()
     }
 
-    /// Returns the leader's answer. `None` if the request is too large, or if the stream ends before the answer. Then
-    /// the request needs a call of its own, with the same id.
+    /// Forwards a request, and returns the leader's answer. Returns `None` if the request is too large, or the stream
+    /// ends before the answer. The caller must then send it as a separate call, with the same id.
     pub async fn schedule(
         &self,
         RequestId(id): RequestId,
@@ -86,13 +86,13 @@ async fn carry(leader: Channel, mut queue: mpsc::Receiver<Waiting>) -> Result<()
     loop {
         tokio::select! {
             Some(first) = queue.recv(), if callers.len() < MAX_UNDER_WAY => {
-                // All tasks that are ready run first. What they add to the queue is sent in the same packet.
+                // Let all other ready tasks run first, so that the requests that they queue go out in the same packet.
                 tokio::task::yield_now().await;
                 let room = MAX_UNDER_WAY - callers.len() - 1;
                 let others = iter::from_fn(|| queue.try_recv().ok()).take(room);
                 for Waiting { job, caller } in iter::once(first).chain(others) {
                     callers.insert(job.id, caller);
-                    // If the stream has ended, the next answer is an error.
+                    // A send error can be ignored: if the stream has ended, reading the next answer fails too.
                     drop(to_leader.send(job));
                 }
             }
@@ -116,7 +116,7 @@ impl Forwarding for LeaderService {
         jobs: Request<Streaming<ForwardedJob>>,
     ) -> Result<Response<Self::ScheduleJobsStream>, Status> {
         let (leader, store) = (self.clone(), self.0.clone());
-        // An open stream would delay the end of a process that has handed leadership over.
+        // End the stream with the leadership. Left open, it would delay the shutdown of a replica that has handed over.
         let jobs = jobs.into_inner().take_until(async move { store.until_not_leading().await });
         let schedule = move |id, request| {
             let leader = leader.clone();
@@ -126,7 +126,8 @@ impl Forwarding for LeaderService {
     }
 }
 
-/// Schedules jobs at the same time, so that they share log entries. Answers each as soon as it is stored or refused.
+/// Handles the forwarded jobs concurrently, so that they share log entries. Answers each as soon as it is stored or
+/// refused.
 fn answers<F>(
     jobs: impl Stream<Item = Result<ForwardedJob, Status>> + Send + 'static,
     schedule: impl Fn(RequestId, ScheduleJobRequest) -> F + Send + 'static,
@@ -135,7 +136,7 @@ where
     F: Future<Output = Result<(), Status>> + Send + 'static,
 {
     let answer = move |ForwardedJob { id, request }| {
-        // The follower has encoded it.
+        // Decoding is not expected to fail, because the follower has encoded the request itself.
         let scheduled = schedule(RequestId(id), ScheduleJobRequest::decode(&*request).unwrap_or_default());
         async move {
             let status = scheduled.await.err().unwrap_or_else(|| Status::ok(""));

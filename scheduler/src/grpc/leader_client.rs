@@ -25,29 +25,32 @@ use crate::job_store::JobStore;
 
 /// How long a request waits for a leader. An election takes a few seconds at most, and sidecars wait for 30 s.
 pub const LEADER_WAIT_TIMEOUT: Duration = Duration::from_secs(15);
-/// Pauses before a request is sent to the same leader again.
+/// The backoff between retries of a request to the same leader.
 const BACKOFF: Backoff = Backoff { first: Duration::from_millis(50), longest: Duration::from_secs(1) };
-/// Pause before a stopping replica cancels a request. Sidecars before 1.18.3 repeat it without a pause of their own.
+/// Delay before a stopping replica fails a request with `Canceled`. Sidecars before 1.18.3 retry without a delay of
+/// their own.
 const CANCEL_DELAY: Duration = Duration::from_millis(100);
 
-/// A connection that was not used for so long is closed when another one is opened.
+/// Idle timeout of a connection to the leader. Idle connections are only closed when a new one is opened.
 const UNUSED_LIMIT: Duration = Duration::from_mins(1);
-/// Further namespaces share a connection. Without mTLS, a client may name any number of them.
+/// Maximum number of per-namespace connections to the leader. Further namespaces share one. The limit is needed because
+/// without mTLS a client can name any number of namespaces.
 const MAX_CHANNELS: usize = 256;
 
 /// Connections by the address of the leader and by namespace, with their last use.
 type Channels = HashMap<(String, String), (Channel, Instant)>;
 
-/// Clones share the connections.
+/// Routes requests to the current leader, which may be this replica. Clones share the connections.
 #[derive(Clone)]
 pub struct LeaderClient {
-    /// Used while this replica is the leader itself.
+    /// The local store, which serves requests while this replica is the leader.
     jobs: JobStore,
     node: Node,
     peers: Credentials,
-    /// A connection takes a limited number of calls and bytes at a time, so each namespace has its own.
+    /// One connection per namespace. A connection carries a limited number of calls and bytes at a time, so a shared
+    /// one would let a namespace block the others.
     channels: Arc<Mutex<Channels>>,
-    /// The last stream for small jobs, which all namespaces share.
+    /// The most recently opened stream for forwarding small jobs, which all namespaces share.
     stream: Arc<Mutex<Option<Arc<JobStream>>>>,
 }
 
@@ -187,8 +190,10 @@ impl LeaderClient {
     }
 }
 
-/// Waits until the leadership changes. The same leader may answer a moment later, for example when it has just been
-/// elected, so the wait ends after a pause. `attempt` counts the requests to the same leader; returns the next one.
+/// Waits before a retry: until the leadership changes, or at most for the backoff, since the same leader may soon be
+/// able to answer, for example just after its election.
+///
+/// `attempt` counts the tries with the current leader. Returns the number of the next try.
 async fn wait(leadership: &mut watch::Receiver<Leadership>, attempt: u32) -> Result<u32, Refusal> {
     match tokio::time::timeout(BACKOFF.after(attempt), leadership.changed()).await {
         Ok(Ok(())) => Ok(1),
@@ -202,7 +207,7 @@ async fn wait(leadership: &mut watch::Receiver<Leadership>, attempt: u32) -> Res
 
 /// Whether the leader was lost before it answered, or is no longer the leader.
 fn is_unanswered(status: &Status) -> bool {
-    // An error that the leader sent has no source.
+    // Only transport errors have a source. A status that the leader has sent has none.
     let is_broken = std::error::Error::source(status).is_some();
     // The codes of `Refusal::NotLeading`, `Refusal::Unclear` and `Refusal::Closing`.
     is_broken || matches!(status.code(), Code::FailedPrecondition | Code::Aborted | Code::Cancelled)

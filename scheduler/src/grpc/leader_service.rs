@@ -27,7 +27,7 @@ pub struct LeaderService(pub JobStore);
 impl LeaderService {
     /// Serves requests that other replicas forward.
     pub fn server(jobs: JobStore) -> SchedulerServer<Self> {
-        // The follower has checked the size, with its own limit.
+        // No size limit here: the follower has already checked the request against its own.
         SchedulerServer::new(Self(jobs)).max_decoding_message_size(usize::MAX).max_encoding_message_size(usize::MAX)
     }
 
@@ -41,7 +41,7 @@ impl LeaderService {
         let now = self.0.now();
         let existing = if request.overwrite { Existing::Replace } else { Existing::Keep };
         let spec = if request.encoded_len() > MAX_INLINE {
-            // Copying it would delay other requests.
+            // Convert a large job on a blocking thread, because copying it would delay other requests.
             self.0.search(move |_| wire::spec(request, now)).await?
         } else {
             wire::spec(request, now)?

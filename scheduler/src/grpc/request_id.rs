@@ -1,4 +1,4 @@
-//! The id by which the leader recognises a request that is repeated.
+//! The id by which the leader recognises a retried request, so that it takes effect only once.
 
 use tonic::Request;
 

@@ -1,4 +1,5 @@
-//! The service for sidecars. Authorizes the caller, then passes requests to the leader and streams to the hub.
+//! The gRPC service that sidecars call. It authorizes the caller, forwards unary requests to the leader, and hands job
+//! streams to the hub, the task that owns this replica's streams.
 
 use futures::{StreamExt as _, TryStreamExt as _};
 use identity::{Caller, Peer, peer};
@@ -26,7 +27,8 @@ use crate::hub::outbox::outbox;
 use crate::hub::{HubHandle, Input};
 use crate::metrics::Metrics;
 
-/// Memory for a stream in bytes, beside its first message.
+/// Bytes that each job stream is charged to its namespace's memory budget, in addition to the size of its first
+/// message.
 const STREAM_SIZE: usize = 2 << 10;
 
 macro_rules! path {
@@ -40,20 +42,22 @@ macro_rules! path {
 pub struct SidecarService {
     leader: LeaderClient,
     hub: HubHandle,
-    /// Whether callers have certificates.
+    /// Whether mTLS is on, so that callers are identified by their certificates.
     mtls: bool,
     metrics: Metrics,
-    /// `None` without `--placement-enabled`.
+    /// The registry of what sidecars say about actor placement. `None` without `--placement-enabled`.
     sidecars: Option<Sidecars>,
 }
 
 impl SidecarService {
-    /// `mtls`: the identity of a caller must match its request.
+    /// Creates the service. With `mtls`, the identity in a caller's certificate must match the app that its request
+    /// names.
     pub fn new(leader: LeaderClient, hub: HubHandle, mtls: bool, metrics: Metrics) -> Self {
         Self { leader, hub, mtls, metrics, sidecars: None }
     }
 
-    /// Records what streams say about placement.
+    /// Sets the registry in which each job stream records whether its sidecar supports actor placement by the
+    /// scheduler.
     #[must_use]
     pub fn with_sidecars(self, sidecars: Option<Sidecars>) -> Self {
         Self { sidecars, ..self }
@@ -64,7 +68,7 @@ impl SidecarService {
         Ok(checked.inspect_err(|_| self.metrics.identity_refused())?)
     }
 
-    /// Returns the namespace.
+    /// Checks that the caller may access the jobs that `metadata` describes. Returns their namespace.
     fn authorize_job<T>(&self, request: &Request<T>, metadata: Option<&JobMetadata>) -> Result<String, Status> {
         let (namespace, app_id) = metadata.map_or(("", ""), |metadata| (&*metadata.namespace, &*metadata.app_id));
         self.authorize(request, namespace, app_id)?;
@@ -73,7 +77,10 @@ impl SidecarService {
         Ok(namespace.to_owned())
     }
 
-    /// Returns the refusal for a request that may create its job but not replace one.
+    /// Checks that the caller may schedule this job.
+    ///
+    /// Returns `Ok(Some(_))` for an activity result that is meant for another app. The caller may create such a job but
+    /// not replace one, and the value is the error to report if it tries to.
     fn authorize_new_job(
         &self,
         request: &Request<ScheduleJobRequest>,
@@ -102,12 +109,12 @@ impl SidecarService {
 struct HostsWatcher {
     lists: watch::Receiver<HostList>,
     sent: SentHosts,
-    /// `None` without `--placement-enabled`.
+    /// The registry of sidecars, and this stream's peer to look up in it. `None` without `--placement-enabled`.
     sidecar: Option<(Sidecars, Peer)>,
 }
 
 impl HostsWatcher {
-    /// Waits until a message is due. `None` when the hub has stopped.
+    /// Waits until the sidecar needs a new list of replicas, and returns the message. `None` when the hub has stopped.
     async fn next(&mut self) -> Option<WatchHostsResponse> {
         loop {
             let older = self.sidecar.as_ref().and_then(|(sidecars, peer)| sidecars.while_older(peer));

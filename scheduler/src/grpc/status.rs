@@ -1,7 +1,8 @@
 //! Errors for sidecars, with upstream's texts, and their gRPC statuses.
 //!
-//! A sidecar tries the next replica only after `Canceled`. Invalid requests get `InvalidArgument` instead of upstream's
-//! `Unknown`, which sidecars of 1.18 repeat for ever. Only a wrong time zone keeps it, because upstream's tests ask for that.
+//! The code decides what a sidecar does: it tries the next replica only after `Canceled`. Invalid requests get
+//! `InvalidArgument` instead of upstream's `Unknown`, which sidecars of 1.18 retry forever. Only an invalid time zone
+//! still gets `Unknown`, because upstream's tests require it.
 
 use tonic::{Code, Status};
 
@@ -20,7 +21,7 @@ pub enum Refusal {
     ForeignType(#[from] ForeignType),
     #[error("unknown job type: <nil>")]
     NoTarget,
-    /// Upstream's process ends when it gets such a request.
+    /// The request contains no job. Upstream's scheduler crashes on such a request.
     #[error("job must have either a due time or a schedule")]
     NoJob,
     #[error("job metadata cannot be read")]
@@ -33,7 +34,8 @@ pub enum Refusal {
     Name(#[from] InvalidName),
     #[error("job failed validation: {0}")]
     Job(#[from] InvalidJob),
-    /// The time zone of a job of an app. No sidecar repeats these.
+    /// The job of an app has an invalid time zone. It gets the code `Unknown`, which is safe because no sidecar retries
+    /// a request for the job of an app.
     #[error("job failed validation: {0}")]
     TimeZone(InvalidJob),
     #[error(transparent)]
@@ -53,7 +55,8 @@ pub enum Refusal {
     Busy,
     #[error("a job of {size} bytes is above the limit of {most}: raise dapr_scheduler.maxJobSize (--max-job-size)")]
     TooLarge { size: usize, most: usize },
-    /// In format 1, or with very many jobs in one request.
+    /// The records of a request do not fit into one log entry. That happens with a large job while the store is in
+    /// format 1, or with very many jobs in one request.
     #[error("a request of {size} bytes is above the limit of {most}: if an upgrade is under way, try again after it")]
     LongEntry { size: usize, most: usize },
     #[error("the list would have more than {most} bytes: ask for fewer jobs, or take a backup")]
@@ -62,7 +65,7 @@ pub enum Refusal {
     Disk(#[from] DiskError),
     #[error("this replica is behind the leader")]
     Behind,
-    /// The request had no effect.
+    /// This replica is not the leader. The request had no effect, and can be retried.
     #[error("this replica does not lead")]
     NotLeading,
     #[error("leadership was lost: the change may have been written or not")]
@@ -103,7 +106,7 @@ impl From<Refusal> for Status {
     }
 }
 
-/// Wraps a status as upstream's methods do that delete several jobs.
+/// Wraps an error in the text that upstream's `DeleteByMetadata` and `DeleteByNamePrefix` return for invalid metadata.
 pub fn like_bulk_deletion(status: &Status) -> Status {
     let code = match status.code() {
         Code::Cancelled => "Canceled".to_owned(),

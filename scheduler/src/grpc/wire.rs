@@ -19,9 +19,10 @@ use crate::core::{
 use crate::grpc::status::Refusal;
 use crate::storage::codec::read_duration;
 
-/// Actor types, and concurrency limits, that a stream may have.
+/// Maximum number of actor types that a job stream may name, and likewise of concurrency limits.
 const MAX_NAMED: usize = 1000;
-/// Longer than any IP address with a port. The leader hashes each address a hundred times.
+/// Maximum length in bytes of a sidecar's actor address, which is more than any IP address with a port needs. It is
+/// limited because the leader hashes each address a hundred times.
 const MAX_ADDRESS: usize = 100;
 
 pub fn target(metadata: Option<&JobMetadata>) -> Result<Target, Refusal> {
@@ -52,12 +53,14 @@ pub fn actor_types(initial: &WatchJobsRequestInitial) -> impl Iterator<Item = &s
     initial.actor_types.iter().chain(limited).map(String::as_str)
 }
 
-/// Decodes metadata. Requests keep its bytes, which may have fields of newer sidecars.
+/// Decodes the metadata of a job. Requests carry it as raw bytes, which are stored unchanged so that fields of newer
+/// sidecars survive.
 pub fn metadata(bytes: &[u8]) -> Result<JobMetadata, Refusal> {
     JobMetadata::decode(bytes).map_err(|_| Refusal::Malformed)
 }
 
-/// The requested job. `now` is when the request arrived.
+/// Validates a `ScheduleJob` request, and converts it to a job. Relative times count from `now`, when the request
+/// arrived.
 pub fn spec(request: ScheduleJobRequest, now: Timestamp) -> Result<Spec, Refusal> {
     let ScheduleJobRequest { name, job, metadata: kept, overwrite: _ } = request;
     let known = metadata(&kept)?;
@@ -101,8 +104,8 @@ pub fn concurrency_key(metadata: &JobMetadata) -> Result<Option<Arc<str>>, Refus
     }
 }
 
-/// Encodes the part of a delivery that is always the same. `data` must be a `google.protobuf.Any`: a sidecar ends its
-/// stream if it cannot decode a delivery.
+/// Encodes a job's *content*: its payload and metadata, as the part of the delivery message that never changes. Fails
+/// unless `data` is a valid `google.protobuf.Any`, because a sidecar ends its stream if it cannot decode a delivery.
 pub fn write_content(data: Option<Bytes>, metadata: Bytes) -> Result<Arc<[u8]>, Refusal> {
     prost_types::Any::decode(data.clone().unwrap_or_default()).map_err(|_| Refusal::MalformedData)?;
     Ok(WatchJobsResponse { data, metadata, ..WatchJobsResponse::default() }.encode_to_vec().into())
@@ -110,11 +113,12 @@ pub fn write_content(data: Option<Bytes>, metadata: Bytes) -> Result<Arc<[u8]>, 
 
 /// Payload and metadata of a job.
 pub fn content(spec: &Spec) -> WatchJobsResponse {
-    // `write_content` has encoded it.
+    // Decoding is not expected to fail, because `write_content` has encoded these bytes.
     WatchJobsResponse::decode(Bytes::from_owner(spec.content.clone())).unwrap_or_default()
 }
 
-/// Where the metadata begins in a content with this beginning: after the payload, if there is one.
+/// Returns the byte offset of the metadata within a job's content: after the payload, or 0 if there is none. `content`
+/// need only be the first bytes.
 pub fn metadata_offset(content: &[u8]) -> usize {
     const PAYLOAD_TAG: u8 = 0x1a;
     let length = content.strip_prefix(&[PAYLOAD_TAG]).and_then(|rest| prost::decode_length_delimiter(rest).ok());
@@ -125,7 +129,7 @@ pub fn delivery(id: u64, job: &Job) -> WatchJobsResponse {
     WatchJobsResponse { name: job.name().to_owned(), id, ..content(&job.spec) }
 }
 
-/// A job as requested. The default failure policy is filled in.
+/// Converts a stored job back to the form in which it was requested, with the default failure policy filled in.
 pub fn job(spec: &Spec) -> WireJob {
     named_job(spec).job.unwrap_or_default()
 }
@@ -177,7 +181,7 @@ pub fn watch(initial: &WatchJobsRequestInitial) -> Result<Watch, Refusal> {
     let actors = types.map(|name| audience(Recipients::ActorType(name.as_str().into())));
     let limit = |limit: &ConcurrencyLimit| {
         let Some(concurrency_limit::Target::Actor(actor)) = &limit.target else { return None };
-        // Metrics name the limits, and no job has longer names.
+        // Ignore limits with overlong names. No job could match them, and the names become metric labels.
         if actor.r#type.len() > MAX_KEY_LENGTH || limit.name.as_ref().is_some_and(|name| name.len() > MAX_TEXT_LENGTH) {
             return None;
         }

@@ -1,8 +1,9 @@
-//! Opens the connections between the leader and its followers, and passes their messages to the hub.
+//! Opens the connections between the leader and its followers, and passes their messages to the hub, the task that owns
+//! a replica's job streams.
 //!
 //! A follower keeps one gRPC stream to the leader, on the port for replicas. It first reports all streams of its
-//! sidecars, then forwards their events, and the leader sends deliveries. The follower also asks whether the leader
-//! still leads, and closes the connection if it gets no reply. A new connection starts from the beginning.
+//! sidecars, then forwards their events, and the leader sends deliveries. As a heartbeat, the follower asks whether the
+//! leader still leads, and closes the connection if it gets no reply. Each new connection begins with a full report.
 
 use proto::jobs::v1::links_client::LinksClient;
 use proto::jobs::v1::links_server::{Links, LinksServer};
@@ -17,10 +18,11 @@ use tonic::{Request, Response, Status, Streaming};
 use super::follower_queue::FollowerQueue;
 use super::input::{HubHandle, Input, Uplink};
 
-/// Messages that may wait for the leader. If there are more, the connection is closed. A follower reports all its
-/// streams at once, and each result that the log lacks.
+/// Maximum number of messages that a follower queues for the leader. If the queue overflows, the connection is closed.
+/// It is large because a follower reports all its streams at once, with every result that the log lacks.
 const TO_LEADER_CAPACITY: usize = 1 << 20;
-/// Size limit of a message in bytes. The largest ones have one job with its content, or a thousand without.
+/// Size limit of a message in bytes. The largest messages carry one job with its content, or a thousand jobs without
+/// content.
 const MAX_MESSAGE: usize = 8 << 20;
 
 /// Accepts the connections of followers.
@@ -43,7 +45,7 @@ impl Links for LinksService {
     }
 }
 
-/// Connects to the leader while another replica leads.
+/// The task that keeps a connection to the leader while this replica is a follower.
 pub type UplinkTask = raft::UplinkTask<HubHandle>;
 
 impl Follower for HubHandle {

@@ -1,4 +1,4 @@
-//! Messages that wait for a follower.
+//! The leader's outgoing queue for one follower: job deliveries, and control messages that take priority over them.
 
 use std::sync::Arc;
 
@@ -14,11 +14,12 @@ use tonic::codegen::BoxStream;
 use super::messages;
 use crate::core::{Job, SIZE_AT_ONCE};
 
-/// Size of the jobs that may wait. If there are more, the connection is closed. Above half of this, it counts as
-/// congested, and the leader uses streams of other replicas. The other half has room for the deliveries of one step.
+/// Maximum bytes of queued jobs. If the queue overflows, the connection is closed. Above half of this, the connection
+/// counts as congested, and the leader uses the streams of other replicas. The other half leaves room for the
+/// deliveries of one dispatcher step.
 const JOBS_CAPACITY: usize = 16 << 20;
 const _: () = assert!(JOBS_CAPACITY / 2 > SIZE_AT_ONCE + MAX_RECORD);
-/// Other messages that may wait. The leader sends a few per second.
+/// Maximum number of queued control messages. The leader sends a few per second.
 const URGENT_CAPACITY: usize = 64;
 
 /// A job for a stream. It is encoded when the connection takes it, so that its content is in memory only once.
@@ -26,7 +27,7 @@ const URGENT_CAPACITY: usize = 64;
 struct Delivery {
     stream: u64,
     job: Arc<Job>,
-    /// Its part of [`JOBS_CAPACITY`].
+    /// Holds the job's share of [`JOBS_CAPACITY`] until the connection takes it.
     _room: OwnedSemaphorePermit,
 }
 
@@ -34,9 +35,9 @@ struct Delivery {
 #[derive(Debug)]
 pub struct FollowerQueue {
     jobs: mpsc::UnboundedSender<Delivery>,
-    /// A permit stands for one byte.
+    /// The unused part of `JOBS_CAPACITY`, with one permit per byte.
     room: Arc<Semaphore>,
-    /// All other messages. They overtake jobs, because a follower closes its streams if it does not hear from the
+    /// Control messages. They overtake jobs, because a follower closes the connection if it does not hear from the
     /// leader in time.
     urgent: mpsc::Sender<LeaderMessage>,
 }
@@ -54,24 +55,25 @@ impl FollowerQueue {
         (Self { jobs, room: Arc::new(Semaphore::new(JOBS_CAPACITY)), urgent }, messages)
     }
 
-    /// Delivers a job on a stream of the follower. Returns whether there was room.
+    /// Queues a job for the follower's stream with this number. Returns false if the queue is full or closed.
     pub fn deliver(&self, stream: u64, job: Arc<Job>) -> bool {
         let size = job.spec.inline_size().try_into().unwrap_or(u32::MAX);
         let room = self.room.clone().try_acquire_many_owned(size);
         room.is_ok_and(|room| self.jobs.send(Delivery { stream, job, _room: room }).is_ok())
     }
 
-    /// Sends another message. Returns whether there was room.
+    /// Queues a control message. Returns false if the queue is full or closed.
     pub fn send(&self, message: LeaderMessage) -> bool {
         self.urgent.try_send(message).is_ok()
     }
 
-    /// Size of the jobs that the connection has not taken yet.
+    /// Total bytes of the jobs that the connection has not taken yet.
     fn waiting(&self) -> usize {
         JOBS_CAPACITY - self.room.available_permits()
     }
 
-    /// Whether too many jobs wait. The limit is lower for a connection that was congested, so that this changes rarely.
+    /// Whether too many bytes of jobs are queued. Congestion begins above half of the capacity and ends at a quarter,
+    /// so that the state does not flap.
     pub fn is_congested(&self, was_congested: bool) -> bool {
         let limit = if was_congested { JOBS_CAPACITY / 4 } else { JOBS_CAPACITY / 2 };
         self.waiting() > limit

@@ -21,24 +21,27 @@ use super::times::{CHECK_INTERVAL, SILENCE_TIMEOUT};
 use crate::core::{Event, Job, Listed, Offer, StreamId};
 
 struct Follower {
-    /// Distinguishes its connection from earlier ones.
+    /// The number of the follower's connection, which tells it from earlier ones.
     connection: u64,
     address: Arc<str>,
+    /// The follower's entry in the list of replicas that sidecars get.
     listed: Listed,
-    /// It stops, and does not want to be listed.
+    /// Whether the follower is stopping, and has asked to be removed from that list.
     is_withdrawn: bool,
-    /// It is of a release that answers surveys.
+    /// Whether the follower answers surveys of its clock and volume. Older releases do not.
     reports: bool,
-    /// `None` after a message did not fit in, because no message may be skipped.
+    /// The outgoing queue. After an overflow it is `None` and the connection is closed, because no message may be
+    /// skipped.
     queue: Option<FollowerQueue>,
     is_congested: bool,
     last_message: Instant,
-    /// Unfinished deliveries of the stream that is reported next.
+    /// Deliveries in flight that the follower has sent ahead of the stream that they belong to. Its next `Opened`
+    /// message claims them.
     under_way: Vec<Arc<Job>>,
 }
 
 pub struct Followers {
-    /// By their ids in Raft.
+    /// The connected followers, by Raft node id.
     connected: BTreeMap<u64, Follower>,
     readers: JoinSet<()>,
     last_connection: u64,
@@ -51,7 +54,7 @@ impl Followers {
         Self { connected: BTreeMap::new(), readers: JoinSet::new(), last_connection: 0, last_check: Instant::now() }
     }
 
-    /// Passes the messages of a follower to the hub.
+    /// Spawns a task that reads a new connection of a follower, and passes its messages to the hub.
     pub fn accept(&mut self, to_leader: BoxStream<ToLeader>, queue: FollowerQueue, hub: HubHandle) {
         while self.readers.try_join_next().is_some() {}
         self.last_connection += 1;
@@ -79,7 +82,8 @@ impl Followers {
         self.connected.remove(&replica).map(|follower| follower.address)
     }
 
-    /// Asks the followers that can answer for their clocks and volumes. `uptime`: in milliseconds.
+    /// Asks each follower that supports it to report its clock and volume. `uptime` is the leader's uptime in
+    /// milliseconds, which the report echoes.
     pub fn survey(&mut self, uptime: u64) {
         for follower in self.connected.values_mut().filter(|follower| follower.reports) {
             follower.queue.take_if(|queue| !queue.send(LeaderMessage::Survey(uptime)));
@@ -96,22 +100,23 @@ impl Followers {
         self.connected.clear();
     }
 
-    /// Whether the follower has not connected again since.
+    /// Whether `connection` is the follower's current connection, and not a closed or replaced one.
     pub fn is_current(&self, replica: u64, connection: u64) -> bool {
         self.connected.get(&replica).is_some_and(|follower| follower.connection == connection)
     }
 
-    /// A message of the follower has arrived.
+    /// Notes that a message from the follower has arrived, which resets its silence timeout.
     pub fn heard_from(&mut self, replica: u64) {
         if let Some(follower) = self.connected.get_mut(&replica) {
             follower.last_message = Instant::now();
         }
     }
 
-    /// Returns the followers whose connection is silent or too slow.
+    /// Returns the ids of the followers that have been silent for too long, or whose queue has overflowed.
     pub fn lost(&mut self) -> Vec<u64> {
         let now = Instant::now();
-        // While the hub was busy, it read no messages.
+        // If this check is late, the hub was too busy to read messages. That time does not count as silence of the
+        // followers.
         let busy = (now - mem::replace(&mut self.last_check, now)).saturating_sub(2 * CHECK_INTERVAL);
         for follower in self.connected.values_mut() {
             follower.last_message = now.min(follower.last_message + busy);
@@ -120,14 +125,14 @@ impl Followers {
         self.connected.iter().filter(|(_, follower)| is_lost(follower)).map(|(replica, _)| *replica).collect()
     }
 
-    /// Adds unfinished deliveries of the stream that the follower reports next.
+    /// Buffers deliveries in flight that a follower has sent ahead of the report of their stream.
     pub fn add_under_way(&mut self, replica: u64, jobs: Vec<Arc<Job>>) {
         if let Some(follower) = self.connected.get_mut(&replica) {
             follower.under_way.extend(jobs);
         }
     }
 
-    /// Returns the unfinished deliveries of the stream that the follower reports now.
+    /// Takes the deliveries that `add_under_way` has buffered, when the report of their stream arrives.
     pub fn take_under_way(&mut self, replica: u64) -> Vec<Arc<Job>> {
         self.connected.get_mut(&replica).map(|follower| mem::take(&mut follower.under_way)).unwrap_or_default()
     }
@@ -166,7 +171,7 @@ impl Followers {
         }
     }
 
-    /// `push` returns whether there was room.
+    /// Calls `push` with the follower's queue, and closes the connection if it returns false because the queue is full.
     fn push(&mut self, replica: u64, push: impl FnOnce(&FollowerQueue) -> bool) {
         if let Some(follower) = self.connected.get_mut(&replica) {
             follower.queue.take_if(|queue| !push(queue));
@@ -178,7 +183,8 @@ impl Followers {
         self.connected.values().any(|follower| follower.is_congested)
     }
 
-    /// Returns the next follower whose connection became congested, or has room again.
+    /// Returns an event for the first follower whose connection has become congested or has recovered. Call it
+    /// repeatedly to get all changes.
     pub fn congestion(&mut self) -> Option<Event> {
         self.connected.iter_mut().find_map(|(replica, follower)| {
             let was_congested = follower.is_congested;

@@ -1,7 +1,8 @@
-//! What the hub does with its connection to the leader: reports its own streams, and delivers jobs on them.
+//! The follower's side of the hub: it reports its sidecars' job streams to the leader, and delivers the jobs that the
+//! leader sends for them.
 //!
-//! Streams stay open without a leader. Ending one would not cancel its running calls, and the sidecar would open no
-//! other before they are over (`docs/compatibility/scheduler.md#what-sidecars-do`).
+//! The streams stay open while there is no leader. Ending one would not cancel the sidecar's running jobs, and the
+//! sidecar would open no other stream before they have finished (`docs/compatibility/scheduler.md#what-sidecars-do`).
 
 use jiff::Timestamp;
 use proto::jobs::v1::to_follower::LeaderMessage;
@@ -18,7 +19,7 @@ use crate::replica::clock;
 use crate::storage::codec;
 
 impl Hub {
-    /// This replica has connected to the leader: reports all streams.
+    /// Handles a new connection to the leader by reporting all streams and their deliveries.
     pub(super) fn leader_connected(&mut self, uplink: Uplink) {
         if self.leader.is_some() {
             return;
@@ -43,8 +44,11 @@ impl Hub {
         self.leader_link.ask();
     }
 
-    /// Some sidecars open a broken stream again only after the next list. If this replica has stayed in the list
-    /// although it was away, it connects again as if it had restarted, so that they get the same one.
+    /// Makes older sidecars reconnect after this replica was unreachable for a while.
+    ///
+    /// Some sidecars reopen a broken stream only when they get a new list of replicas. If a stream ended around the
+    /// outage and the list has not changed since, this replica reconnects to the leader with a new generation, as if it
+    /// had restarted. Those sidecars are then sent the same list again.
     pub(super) fn check_absence(&mut self) {
         let Some(absence) = self.absence.take_if(|absence| absence.end <= Instant::now()) else { return };
         let is_since = |time: Option<Instant>| time.is_some_and(|time| time >= absence.start);
@@ -63,20 +67,22 @@ impl Hub {
         }
     }
 
-    /// Asks the leader to take this replica out of the list. See [`HubHandle::withdraw`](super::HubHandle::withdraw).
+    /// Asks the leader to remove this replica from the list of replicas that sidecars get. See
+    /// [`HubHandle::withdraw`](super::HubHandle::withdraw).
     pub(super) fn withdraw(&mut self, done: oneshot::Sender<()>) {
         self.withdrawals.get_or_insert_default().push(done);
         self.leader_link.send([FollowerMessage::Withdrawn(true)]);
         self.check_withdrawal();
     }
 
-    /// Sidecars close their streams here when they have got a list without this replica.
+    /// Wakes the callers of `withdraw` once this replica is out of the list and all sidecars have closed their streams
+    /// here. The last replica is never removed, so it does not wait.
     pub(super) fn check_withdrawal(&mut self) {
         let Some(waiting) = &mut self.withdrawals else { return };
         let list = &self.hosts.borrow().replicas;
         let is_last = list.keys().all(|address| *address == self.parts.address);
         if is_last || (!list.contains_key(&self.parts.address) && self.streams.all().is_empty()) {
-            // The callers wait until their senders are dropped.
+            // Dropping the senders wakes the callers.
             waiting.clear();
         }
     }
@@ -88,7 +94,8 @@ impl Hub {
     }
 
     pub(super) fn handle_leader_message(&mut self, connection: u64, message: LeaderMessage) {
-        // If the process was suspended, the leader may have sent a delivery elsewhere since.
+        // If this process was suspended, the message may be old, and the leader may have repeated the delivery
+        // elsewhere. So check the timeout first.
         self.leader_link.close_if_silent();
         if !self.leader_link.is_current(connection) {
             return;
@@ -96,8 +103,8 @@ impl Hub {
         match message {
             LeaderMessage::Leads(asked) => {
                 self.leader_link.confirmed(asked);
-                // A new leader is asked after all streams were reported to it. The callers wait until their senders are
-                // dropped.
+                // The heartbeat was sent after the stream reports, so its reply shows that the leader knows them.
+                // Dropping the senders wakes the callers of `end_streams`.
                 self.leaving.clear();
             }
             LeaderMessage::Deliver(Delivery { stream, job }) => match job.map(codec::read_job) {

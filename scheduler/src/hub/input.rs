@@ -1,4 +1,5 @@
-//! Messages to the hub, and the handle that sends them.
+//! The messages to the hub, which is the task that owns a replica's job streams, and the handle through which other
+//! tasks send them.
 
 use std::sync::Arc;
 
@@ -21,42 +22,43 @@ use crate::hub::outbox::Outbox;
 use crate::storage::codec;
 use crate::storage::replicated_state::ApplyResult;
 
-/// Size limit of the records in a log entry, which also has a header.
+/// Maximum bytes of encoded records in one log entry. It leaves room for the entry's header.
 pub const MAX_WRITE: usize = raft::MAX_RECORD - 32;
 
-/// Requests of a sidecar on its stream.
+/// The incoming half of a sidecar's job stream, which carries the results of deliveries.
 pub type Results = BoxStream<WatchJobsRequest>;
 
 /// A connection of this replica to the leader.
 pub type Uplink = raft::Uplink<ToLeader>;
 
-/// Records for one log entry.
+/// A request to replicate some records together in one log entry. Several writes may share an entry.
 #[derive(Debug)]
 pub struct Write {
-    /// Encoded as a part of an entry.
+    /// The encoded records, ready to be appended to an entry.
     pub records: Vec<u8>,
-    /// Bytes of stored jobs that the records write again.
+    /// Size in bytes of the stored jobs that applying the records rewrites. It counts towards the size of the entry.
     pub rewritten: usize,
     /// Number of the encoded records.
     pub count: usize,
-    /// Namespace of the first record. Namespaces take turns.
+    /// The namespace of the first record. Writes are queued fairly by namespace.
     pub namespace: Arc<str>,
-    /// Jobs that need room.
+    /// The jobs that the records store, which must be checked against the quotas.
     pub jobs: Vec<Arc<Spec>>,
-    /// Only ends a job, so it may wait a moment for other records.
+    /// Whether the write may be delayed briefly to share an entry with others. That is so if it only records the last
+    /// result of a job.
     pub may_wait: bool,
-    /// Gets the results; `None` for records of the leader itself.
+    /// Receives the result of each record. `None` for records that the leader makes itself, such as delivery results.
     pub reply: Option<oneshot::Sender<Result<Vec<ApplyResult>, Refusal>>>,
 }
 
 pub enum Input {
-    /// See [`HubHandle::unserved`].
+    /// Asks which of these apps and actor types have no stream; see [`HubHandle::unserved`].
     Unserved {
         audiences: Vec<Audience>,
         reply: oneshot::Sender<Option<Vec<Audience>>>,
     },
     Write(Write),
-    /// See [`Event::Importing`](crate::core::Event::Importing).
+    /// `dapr scheduler import` has stored something; see [`Event::Importing`](crate::core::Event::Importing).
     Importing,
     /// A sidecar has opened a stream.
     StreamOpened {
@@ -74,12 +76,13 @@ pub enum Input {
     StreamEnded {
         stream: StreamId,
     },
-    /// This replica is about to stop. The sender is dropped once no delivery is under way here, and the log contains
-    /// all results.
+    /// Stops new deliveries, because this replica is about to stop. The sender is dropped once no delivery is in flight
+    /// here, and the log contains all results.
     Drain(oneshot::Sender<()>),
-    /// See [`HubHandle::withdraw`]. The sender is dropped when that is done.
+    /// Removes this replica from the list for sidecars; see [`HubHandle::withdraw`]. The sender is dropped when that is
+    /// done.
     Withdraw(oneshot::Sender<()>),
-    /// Closes all streams. The sender is dropped once the leader knows it.
+    /// Closes all streams. The sender is dropped once the leader knows that they are closed.
     EndStreams(oneshot::Sender<()>),
     /// A follower has opened a connection to this replica.
     FollowerConnecting {
@@ -126,12 +129,12 @@ impl Write {
     }
 }
 
-/// Sends messages to the hub. Clones share it.
+/// Sends messages to the hub. All clones talk to the same hub.
 #[derive(Clone, Debug)]
 pub struct HubHandle {
     pub(super) inbox: mpsc::Sender<Input>,
     pub(super) hosts: watch::Receiver<HostList>,
-    /// When a list last replaced another one.
+    /// When the list of replicas last changed, not counting the first list.
     pub(super) relisted: Arc<Mutex<Option<Instant>>>,
     pub(super) given_up: Arc<Mutex<GivenUp>>,
 }
@@ -139,7 +142,7 @@ pub struct HubHandle {
 impl HubHandle {
     /// Sends a message. It is dropped if the hub has stopped.
     pub async fn send(&self, input: Input) {
-        // A reserved place keeps the message out of the waiting future.
+        // Reserving a slot first keeps the message out of the state of the waiting future.
         if let Ok(place) = self.inbox.reserve().await {
             place.send(input);
         }
@@ -161,24 +164,27 @@ impl HubHandle {
         self.hosts.clone()
     }
 
-    /// See [`GivenUp::list`]. Only the leader gives jobs up, but it remembers them after its leadership.
+    /// Lists the jobs whose last attempt failed while this replica was the leader; see [`GivenUp::list`]. They are
+    /// remembered after the leadership ends.
     pub fn given_up(&self, prefixes: &[String], now: Timestamp) -> Vec<GivenUpTick> {
         self.given_up.lock().list(prefixes, now)
     }
 
-    /// Whether sidecars may be repeating calls that they cancelled for a new list.
+    /// Whether the list of replicas has changed so recently that sidecars may be retrying the calls that they cancelled
+    /// to reconnect.
     pub fn sidecars_reconnect(&self) -> bool {
         self.relisted.lock().is_some_and(|at| at.elapsed() < SIDECARS_REPEAT)
     }
 
-    /// Keeps the audiences without any stream. Returns `None` unless this replica leads, and knows all streams.
+    /// Filters `audiences` down to the apps and actor types that have no stream on any replica. Returns `None` unless
+    /// this replica leads and knows all streams.
     pub async fn unserved(&self, audiences: Vec<Audience>) -> Option<Vec<Audience>> {
         let (reply, unserved) = oneshot::channel();
         self.send(Input::Unserved { audiences, reply }).await;
         unserved.await.ok().flatten()
     }
 
-    /// Stops new deliveries on this replica, and returns when none is under way.
+    /// Stops new deliveries on this replica. Returns when none is in flight, and the log contains all results.
     pub async fn drain(&self) {
         self.until_done(Input::Drain).await;
     }
@@ -189,7 +195,8 @@ impl HubHandle {
         self.until_done(Input::Withdraw).await;
     }
 
-    /// Closes all streams, and returns once the leader knows it. So the next leader does not wait for their end.
+    /// Closes all streams, and returns once the leader knows that. The leader then need not wait for a timeout before
+    /// it repeats their deliveries.
     pub async fn end_streams(&self) {
         self.until_done(Input::EndStreams).await;
     }

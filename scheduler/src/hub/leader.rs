@@ -1,4 +1,4 @@
-//! What the hub keeps while this replica leads.
+//! The state that the hub, the task that owns a replica's job streams, keeps only while this replica is the leader.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,13 +14,16 @@ pub struct Leader {
     pub term: u64,
     pub dispatcher: Dispatcher,
     pub reads: Reads,
-    /// Replicas that have reported all their streams. If one is lost later, the dispatcher knows what was under way.
+    /// The replicas that have reported all their streams to this leader. A replica stays in the set if it is lost
+    /// later, because the dispatcher already knows its deliveries in flight.
     pub(super) reported: BTreeSet<u64>,
-    /// Those that will count as such with their clock. An outvoted leader must deliver nothing by its own.
+    /// Followers that have reported all their streams, but not yet their clock. They move to `reported` once they have,
+    /// so that a leader with a wrong clock is outvoted before it delivers jobs by that clock.
     pub(super) announced: BTreeSet<u64>,
-    /// The uptime at which the followers are asked for their reports.
+    /// The uptime at which the followers are next asked for their clocks and volumes.
     pub(super) next_survey: Duration,
+    /// Decides which replicas are in the list for sidecars.
     pub(super) hosts: Hosts,
-    /// For jobs that are given up, by namespace.
+    /// Rate-limits the warnings about jobs whose last attempt has failed, per namespace.
     pub(super) log: LogLimiter<Arc<str>>,
 }

@@ -1,4 +1,5 @@
-//! This replica's connection to the leader. It is closed if the leader does not confirm that it leads.
+//! A follower's connection to the leader. The follower sends heartbeats that ask whether the leader still leads, and
+//! closes the connection if the confirmations stop.
 
 use std::time::Duration;
 
@@ -11,9 +12,9 @@ use super::times::SILENCE_TIMEOUT;
 
 pub struct LeaderLink {
     uplink: Option<Uplink>,
-    /// When the connection was opened, or the leader was last proven to lead.
+    /// When the connection was opened, or when the latest heartbeat that the leader has confirmed was sent.
     last_sign: Instant,
-    /// Origin of the times in requests to the leader.
+    /// The reference point for the timestamps in heartbeats.
     origin: Instant,
 }
 
@@ -26,7 +27,7 @@ impl LeaderLink {
         (self.uplink, self.last_sign) = (Some(uplink), Instant::now());
     }
 
-    /// When the leader was last proven to lead, or the connection was opened.
+    /// When the connection was opened, or when the latest heartbeat that the leader has confirmed was sent.
     pub fn last_sign(&self) -> Instant {
         self.last_sign
     }
@@ -41,12 +42,13 @@ impl LeaderLink {
         }
     }
 
-    /// Whether this connection is still open. Messages of earlier ones may arrive late.
+    /// Whether `connection` is the number of the open connection. Messages from earlier connections may arrive late.
     pub fn is_current(&self, connection: u64) -> bool {
         self.uplink.as_ref().is_some_and(|uplink| uplink.number == connection)
     }
 
-    /// Sends messages, if there is a connection. Closes it if they do not fit into the queue.
+    /// Queues messages for the leader, or drops them if there is no connection. Closes the connection if its queue
+    /// overflows.
     pub fn send(&mut self, messages: impl IntoIterator<Item = FollowerMessage>) {
         let Some(uplink) = &self.uplink else { return };
         let mut messages = messages.into_iter().map(|message| ToLeader { follower_message: Some(message) });
@@ -55,13 +57,14 @@ impl LeaderLink {
         }
     }
 
-    /// Asks the leader whether it still leads.
+    /// Sends a heartbeat, which asks the leader whether it still leads.
     pub fn ask(&mut self) {
         let asked = u64::try_from(self.origin.elapsed().as_micros()).unwrap_or(u64::MAX);
         self.send([FollowerMessage::Asked(asked)]);
     }
 
-    /// The leader led when it was asked, or later.
+    /// Records the leader's reply to a heartbeat. `asked` is that heartbeat's timestamp, in microseconds since
+    /// `origin`. The reply only proves leadership as of then, however late it arrives.
     pub fn confirmed(&mut self, asked: u64) {
         self.last_sign = self.last_sign.max(self.origin + Duration::from_micros(asked));
     }

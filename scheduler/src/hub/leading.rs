@@ -1,5 +1,5 @@
-//! What the hub does while this replica leads: passes events of all replicas to the dispatcher, and carries out its
-//! commands.
+//! The leader's side of the hub. It passes the stream events of all replicas to the dispatcher, which decides the
+//! deliveries, and carries out the dispatcher's commands. It also maintains the list of replicas for sidecars.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -42,7 +42,7 @@ impl Hub {
 
     fn start_leading(&mut self, term: u64) {
         let now = self.parts.replica.clock.read();
-        // The dispatcher gets only later changes as events.
+        // Consume the pending log updates first, so that the new dispatcher gets only later changes as events.
         self.read_updates();
         let mut dispatcher = Dispatcher::new(now, HOLD).released_after(now, FIRST_HOLD);
         if let Some(window) = self.simulated_window {
@@ -69,7 +69,8 @@ impl Hub {
         self.parts.metrics.set_leader(false);
     }
 
-    /// Passes an event to the dispatcher if this replica is certainly the leader.
+    /// Passes an event to the dispatcher, and carries out the resulting commands. Does nothing on a follower, and steps
+    /// down if the leader's lease has expired.
     pub(super) fn step(&mut self, mut event: Event) {
         if matches!(&event, Event::Opened { under_way, .. } if !under_way.is_empty()) {
             let jobs = self.parts.replica.machine.with(|state| state.jobs().view());
@@ -92,17 +93,18 @@ impl Hub {
         }
     }
 
-    /// `later` gets the events that follow from the command.
+    /// Executes one command of the dispatcher. Events that result from it are appended to `later`.
     fn carry_out(&mut self, command: Command, later: &mut Vec<Event>) {
         match command {
-            // This replica reads the content of a stub when the stream takes it.
+            // A local stream can be given a job without its content, which is read from the store when the job is sent.
             Command::Deliver { stream, job } if stream.replica == self.parts.replica.id() => self.deliver(stream, job),
             Command::Deliver { stream, job } if job.omitted == 0 => self.followers.deliver(stream, job),
             Command::Deliver { stream, job } => {
                 let (trigger, jobs) = (job.trigger(), self.parts.replica.machine.with(|state| state.jobs().view()));
                 match jobs.restored(job) {
                     Some(job) => self.followers.deliver(stream, job),
-                    // The job was replaced or deleted, so the result changes nothing.
+                    // The job was replaced or deleted. A made-up failure ends the delivery, and changes nothing in the
+                    // store.
                     None if jobs.check().is_ok() => later.push(Event::Answered { trigger, outcome: Outcome::Failed }),
                     None => {}
                 }
@@ -141,10 +143,10 @@ impl Hub {
         self.handle.given_up.lock().add(tick);
     }
 
-    /// Passes jobs that were read to the dispatcher.
+    /// Passes jobs that were read from disk to the dispatcher.
     pub(super) fn jobs_read(&mut self, portions: Vec<Portion>) -> Result<(), DiskError> {
         self.parts.replica.machine.with(|state| state.jobs().check())?;
-        // The dispatcher gets all changes that led to these jobs before it gets the jobs.
+        // The dispatcher must see every log change that the reads have seen before it gets their results.
         self.read_updates();
         for portion in portions {
             self.step(Event::Read(portion));
@@ -173,20 +175,22 @@ impl Hub {
         }
     }
 
-    /// A follower starts to report its streams.
+    /// Handles a follower's first message, after which it reports its streams.
     pub(super) fn follower_connected(&mut self, connection: u64, hello: Hello, queue: FollowerQueue) {
         // The follower may have noticed before this replica that this replica is the leader.
         self.check_leadership();
         let replica = hello.replica;
         let streams = hello.streams.iter().map(|number| StreamId { replica, number: *number }).collect();
         self.step(Event::ReplicaConnected { replica, streams });
-        // Checked afterwards, because the lease may end in between. The follower then has to report its streams again.
+        // Checked after the step, because the leader's lease may expire during it. The follower then has to report its
+        // streams again.
         if self.leader.is_none() {
             return;
         }
         tracing::info!(replica, address = hello.address, "follower connected");
         self.followers.insert(connection, hello, queue);
-        // Otherwise its sidecars could get a list without it, and the former one again at once.
+        // List the follower before sending it the list. Otherwise its sidecars could get a list without it, and right
+        // afterwards the previous list again.
         self.check_hosts();
         let hosts = self.hosts.borrow().clone();
         if !hosts.replicas.is_empty() {
@@ -212,7 +216,7 @@ impl Hub {
         self.step(Event::ReplicaLost { replica });
     }
 
-    /// Asks the followers for their clocks and volumes, if that is due.
+    /// Asks the followers for their clocks and free space, if `SURVEY_INTERVAL` has passed since the last time.
     pub(super) fn survey(&mut self) {
         let uptime = clock::read().uptime;
         let Some(leader) = self.leader.as_mut().filter(|leader| leader.next_survey <= uptime) else { return };
@@ -220,6 +224,8 @@ impl Hub {
         self.followers.survey(uptime.as_millis().try_into().unwrap_or(u64::MAX));
     }
 
+    /// Handles a follower's message that it has reported all its streams. If it answers surveys, the report counts only
+    /// once its clock is known too.
     fn follower_announced(&mut self, replica: u64) {
         let Some(leader) = self.leader.as_mut().filter(|_| self.followers.reports(replica)) else {
             return self.streams_reported(replica);
@@ -229,6 +235,7 @@ impl Hub {
         self.survey();
     }
 
+    /// Handles a follower's answer to a survey: its free space and its clock.
     fn follower_reported(&mut self, replica: u64, report: &Report) {
         self.parts.limits.reported(replica, report.space, messages::read_room(report));
         let uptime = Duration::from_millis(report.surveyed);
@@ -302,7 +309,8 @@ impl Hub {
         })
     }
 
-    /// A replica has reported all its streams. Once all members have, no delivery is unknown.
+    /// Notes that a replica has reported all its streams. Once all members have, the leader knows every delivery in
+    /// flight, and tells the dispatcher.
     fn streams_reported(&mut self, replica: u64) {
         let Some(leader) = &mut self.leader else { return };
         leader.reported.insert(replica);

@@ -1,4 +1,4 @@
-//! Converts between the messages of replicas and events of the core.
+//! Converts between the protobuf messages that the leader and its followers exchange, and the types of the core.
 
 use std::sync::Arc;
 
@@ -16,15 +16,15 @@ use crate::core::{
 };
 use crate::storage::codec::{self, Unreadable};
 
-/// Deliveries in one message.
+/// Maximum number of deliveries that one message to the leader lists. Longer lists are split.
 const MAX_AT_ONCE: usize = 1000;
 
-/// Lets a follower deliver a job on one of its streams.
+/// Builds the message that tells a follower to deliver `job` on its stream with the number `stream`.
 pub fn delivery(stream: u64, job: &Job) -> LeaderMessage {
     LeaderMessage::Deliver(Delivery { stream, job: Some(codec::write_job(job)) })
 }
 
-/// Tells a follower the list of replicas for its sidecars.
+/// Builds the message that gives a follower the list of replicas for its sidecars.
 pub fn hosts(HostList { replicas, ring_namespaces, .. }: &HostList) -> LeaderMessage {
     LeaderMessage::Hosts(Hosts {
         generations: replicas.iter().map(|(address, listed)| (address.to_string(), listed.generation)).collect(),
@@ -45,7 +45,8 @@ pub fn read_hosts(Hosts { generations, mut offers, ring_namespaces }: Hosts) -> 
     }
 }
 
-/// Tells the leader the clock and the volume of this replica.
+/// Builds a follower's answer to the leader's survey: its wall clock and the space on its volume. `surveyed` echoes the
+/// survey's timestamp.
 pub fn report(surveyed: u64, clock: Timestamp, space: Space) -> FollowerMessage {
     let room = match space.room() {
         Room::Enough => WireRoom::Enough,
@@ -73,7 +74,8 @@ pub fn write_offer(offer: &Offer) -> WireOffer {
     WireOffer { state: state.into(), address: offer.address.as_deref().map(str::to_owned) }
 }
 
-/// A replica of an earlier release makes none.
+/// Decodes whether a replica offers to place actors. A replica of an earlier release sends no offer, which counts as
+/// `Off`.
 pub fn read_offer(offer: Option<WireOffer>) -> Offer {
     let offer = offer.unwrap_or_default();
     let state = match offer.state() {
@@ -85,11 +87,12 @@ pub fn read_offer(offer: Option<WireOffer>) -> Offer {
     Offer { state, address: offer.address.map(Into::into) }
 }
 
-/// Messages that report an event of a stream to the leader, in order. Other events have none.
+/// Encodes an event of a follower's stream as messages for the leader, to be sent in order. Events that do not concern
+/// a stream yield none.
 pub fn reports(event: &Event) -> Vec<FollowerMessage> {
     match event {
         Event::Opened { stream, watch, is_paused, under_way, .. } => {
-            // Without content, which the leader has in its own store.
+            // The jobs are sent without content, which the leader has in its own store.
             let brief = |job: &Arc<Job>| codec::write_job(&job.emptied());
             let parts = under_way.chunks(MAX_AT_ONCE);
             let parts =
@@ -101,7 +104,7 @@ pub fn reports(event: &Event) -> Vec<FollowerMessage> {
             vec![FollowerMessage::Answered(Answered { trigger, success: *outcome == Outcome::Success })]
         }
         Event::Stalled { stream, unwritten } => {
-            // The first message is sent in any case, also without triggers.
+            // Always send one message, even without triggers, because it also pauses the stream.
             let (first, rest) = unwritten.split_at(unwritten.len().min(MAX_AT_ONCE));
             let stalled = |unwritten: &[Trigger]| {
                 let unwritten = unwritten.iter().map(codec::write_trigger).collect();

@@ -1,7 +1,9 @@
-//! The queue of a stream: deliveries that its connection has not taken yet, and the final status.
+//! The outgoing queue of a sidecar's job stream: deliveries that the connection has not taken yet, and the final
+//! status.
 //!
-//! A connection takes a delivery only when it has room. While a sidecar does not read, its other deliveries stay here
-//! and can be taken back. They keep their content only within a credit; otherwise it is read when they are taken.
+//! The connection takes a delivery only when it can send it. While a sidecar does not read, its deliveries stay here,
+//! and can be taken back for other streams. The memory for queued job content is limited by a *credit*. Beyond it, a
+//! job is queued without its content, which is read from the store when the job is sent.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -15,11 +17,12 @@ use tonic::Status;
 
 use crate::core::{Job, QueueState, StreamId};
 
-/// Bytes of content that may wait in one queue, and in all of a replica.
+/// Maximum bytes of job content in the queue of one stream.
 const CREDIT: usize = 1 << 20;
+/// Maximum bytes of job content in all queues of a replica together.
 const CREDIT_OF_ALL: usize = 32 << 20;
 
-/// What is left of the credit of all queues. A permit stands for one byte.
+/// The unused part of `CREDIT_OF_ALL`, shared by all queues, with one permit per byte.
 #[derive(Debug)]
 pub struct Credit(Arc<Semaphore>);
 
@@ -39,21 +42,22 @@ pub struct Delivery {
 #[derive(Debug, Default)]
 struct Queue {
     waiting: VecDeque<(Delivery, Option<OwnedSemaphorePermit>)>,
-    /// Bytes of the permits in `waiting`.
+    /// The bytes of credit that the entries in `waiting` hold.
     charged: usize,
     /// Number of deliveries that the connection has taken.
     taken: u64,
     end: Option<Status>,
     is_over: bool,
-    /// Set while the connection waits for deliveries.
+    /// The connection's waker. It is set while the connection waits for deliveries, and so shows that the queue is
+    /// drained.
     connection: Option<Waker>,
 }
 
-/// Adds deliveries to the queue. Dropping it ends the stream.
+/// The sending half of the queue. Dropping it ends the stream.
 #[derive(Debug)]
 pub struct Outbox(Arc<Mutex<Queue>>);
 
-/// Gives deliveries to the connection.
+/// The receiving half of the queue, which the connection polls.
 #[derive(Debug)]
 pub struct Deliveries(Arc<Mutex<Queue>>);
 

@@ -1,4 +1,5 @@
-//! Reads jobs for the dispatcher, on threads that may wait for the disk. Namespaces take turns.
+//! Runs the dispatcher's reads of due jobs on blocking threads, because they may wait for the disk. Waiting reads are
+//! served round robin by namespace.
 
 use std::iter;
 
@@ -7,9 +8,10 @@ use tokio::task::{JoinError, JoinSet};
 use crate::core::{FairQueue, Portion, Read};
 use crate::replica::Replica;
 
-/// Number of threads. A slow read then delays few others.
+/// Maximum number of threads that read at the same time. With more than one, a slow read delays few others.
 const THREADS: usize = 2;
-/// Reads that a thread gets at once. Most find nothing, and a new leader needs one for each audience.
+/// Maximum number of reads in one batch for a thread. Batching helps because a new leader needs a read for each app and
+/// actor type, and most find nothing.
 const AT_ONCE: usize = 16;
 
 #[derive(Default)]
@@ -23,7 +25,7 @@ impl Reads {
         self.waiting.push(&read.audience.namespace.clone(), 1, read);
     }
 
-    /// Starts waiting reads.
+    /// Starts batches of waiting reads, as long as fewer than `THREADS` are running.
     pub fn start(&mut self, replica: &Replica) {
         while self.running.len() < THREADS && !self.waiting.is_empty() {
             let count = self.waiting.len().div_ceil(THREADS).min(AT_ONCE);
@@ -33,7 +35,7 @@ impl Reads {
         }
     }
 
-    /// Waits for the next answers.
+    /// Waits for the results of the next batch. Never returns while no batch is running.
     pub async fn next(&mut self) -> Result<Vec<Portion>, JoinError> {
         match self.running.join_next().await {
             Some(read) => read?,

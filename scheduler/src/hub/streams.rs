@@ -1,4 +1,5 @@
-//! The streams of this replica, and the tasks that read their results.
+//! The job streams that sidecars have open to this replica: their outgoing queues, the tasks that read their results,
+//! and their metrics.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -16,7 +17,7 @@ use crate::hub::outbox::{Credit, Delivery, Outbox};
 use crate::metrics::{Kind, Metrics};
 use crate::replica::clock;
 
-/// A delivery without a result.
+/// What the metrics need to know about a delivery in flight.
 struct Started {
     at: Instant,
     kind: Kind,
@@ -40,7 +41,7 @@ pub enum ReadChange {
 pub struct Streams {
     open: HashMap<StreamId, Open>,
     readers: JoinSet<()>,
-    /// Streams whose connection may not have taken all deliveries.
+    /// The streams that may still have queued deliveries. Only these are checked for stalls.
     behind: BTreeSet<StreamId>,
     credit: Credit,
     metrics: Metrics,
@@ -64,7 +65,7 @@ impl Streams {
         self.metrics.count_streams(self.open.len());
     }
 
-    /// Waits for the next stream whose reader panics.
+    /// Waits until the task that reads a stream's results panics, and returns that stream.
     pub async fn panicked(&mut self) -> StreamId {
         loop {
             match self.readers.join_next_with_id().await {
@@ -128,7 +129,7 @@ impl Streams {
         }
     }
 
-    /// No results are expected for these deliveries any more.
+    /// Stops expecting results for these deliveries, and counts them as undelivered.
     pub fn give_up(&mut self, stream: StreamId, ids: &[u64]) {
         let Some(open) = self.open.get_mut(&stream) else { return };
         let started: Vec<_> = ids.iter().filter_map(|id| open.under_way.remove(id)).collect();
@@ -168,14 +169,15 @@ impl Streams {
     }
 }
 
-/// Forwards results until the sidecar ends the stream or violates the protocol, and then the end.
+/// Forwards the results on a stream to the hub. When the sidecar ends the stream or violates the protocol, reports the
+/// stream as ended.
 async fn read(stream: StreamId, mut results: Results, hub: HubHandle, metrics: Metrics) {
     while let Some(WatchJobRequestType::Result(result)) = next_message(stream, &mut results, &metrics).await {
         let is_success = result.status == i32::from(WatchJobsRequestResultStatus::Success);
         let outcome = if is_success { Outcome::Success } else { Outcome::Failed };
         hub.send(Input::StreamResult { stream, id: result.id, outcome }).await;
     }
-    // Through the same queue as the results, so that it does not overtake them.
+    // The end goes through the same queue as the results, so that it cannot overtake them.
     hub.send(Input::StreamEnded { stream }).await;
 }
 

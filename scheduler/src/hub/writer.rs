@@ -1,5 +1,7 @@
-//! Writes records to the log. All waiting records go into one entry, so that they need only one write to the disk.
-//! Namespaces take turns.
+//! Batches the leader's records into entries of the Raft log, and proposes one entry at a time.
+//!
+//! Records that wait meanwhile share the next entry, and so one write to the disk. They are queued fairly by namespace.
+//! Quotas are checked when an entry is put together.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -16,38 +18,40 @@ use crate::storage::codec::{self, ProposalId};
 use crate::storage::limits::Limits;
 use crate::storage::replicated_state::ApplyResult;
 
-/// Bytes of records that may wait for each namespace. Further requests are refused.
+/// Maximum bytes of queued records per namespace. Further requests are refused.
 const MAX_WAITING: u64 = 256 << 20;
-/// No more records are added to an entry of this size, because all others wait for it.
+/// Size in bytes at which an entry is closed, because all other writes have to wait while it is replicated.
 const ENTRY_SIZE: usize = PART;
-/// How long results that end their jobs wait for another record, and how many do. The next step of a workflow would
-/// otherwise wait for the entry with the result of the last one.
+/// How long the last result of a job may wait to share an entry with other records. Otherwise the next step of a
+/// workflow would have to wait for the entry with the result of the previous step.
 const LINGER: Duration = Duration::from_millis(10);
+/// Once this many writes are queued, the next entry is proposed without further delay.
 const MAX_LINGERING: usize = 256;
-/// While so many deliveries are under way, more records are about to come. Entries are then at least so far apart,
-/// unless they are full, because each costs every replica more than a job does.
+/// The leader counts as busy from this many deliveries in flight, because more records are then about to come.
 const BUSY: usize = 4;
+/// Minimum time between two entries while the leader is busy, unless many or large writes are waiting. Batching pays
+/// off because an entry costs every replica more than a job does.
 const INTERVAL: Duration = Duration::from_millis(5);
 
 pub type Proposed = (ProposalId, Result<(), NotReplicated>);
 
-/// The records of one leadership that are not applied yet.
+/// Holds the records of the current leadership from their submission until they are applied.
 pub struct Writer {
     replica: Replica,
     limits: Limits,
     waiting: FairQueue<Write>,
-    /// When the waiting records are proposed; `None` if there are none.
+    /// When the next entry should be proposed; `None` if no records are waiting.
     due: Option<Instant>,
-    /// The only entry that is being replicated.
+    /// The entry that is being replicated, with its writes. There is at most one.
     under_way: Option<(ProposalId, Vec<Write>)>,
     proposal: Option<BoxFuture<'static, Proposed>>,
     last_number: u64,
     last_proposed: Instant,
-    /// See [`BUSY`].
+    /// Whether at least [`BUSY`] deliveries are in flight.
     is_busy: bool,
     /// The last proposal failed, so the next one waits for [`Self::resume`].
     is_paused: bool,
-    /// Audiences that have used most of their quota.
+    /// The apps and actor types that have used more than 80 % of their quota.
     almost_full: BTreeSet<Audience>,
 }
 
@@ -85,8 +89,8 @@ impl Writer {
         self.waiting.push(&write.namespace.clone(), cost, write);
     }
 
-    /// Takes the records for the next entry. Jobs without room are refused here, because no other entry is being
-    /// replicated and the size of all jobs is known.
+    /// Takes the writes for the next entry from the queue, and refuses those that exceed a quota. The check is exact at
+    /// this point, because no other entry is being replicated.
     fn gather(&mut self) -> Vec<Write> {
         let (mut writes, mut size, mut new_jobs) = (Vec::new(), 0, Sizes::default());
         self.replica.machine.with(|state| {
@@ -98,7 +102,7 @@ impl Writer {
                 let room = if specs().all(|spec| jobs.has_parts(spec)) {
                     jobs.make_room(specs(), &mut new_jobs, &quotas).map_err(Refusal::from)
                 } else {
-                    // Another leader in between has discarded the parts.
+                    // The parts of a large job are gone: another replica led in between, and discarded them.
                     Err(Refusal::NotLeading)
                 };
                 match (room, next.reply) {
@@ -119,13 +123,14 @@ impl Writer {
         writes
     }
 
-    /// How long to wait before [`Self::propose`]; `None` if the next entry waits for something else.
+    /// How long to wait before calling [`Self::propose`]. `None` if nothing is queued, an entry is being replicated, or
+    /// the writer is paused after a failure.
     pub fn pause(&self) -> Option<Duration> {
         let due = self.due.filter(|_| self.under_way.is_none() && !self.is_paused)?;
         Some(due.saturating_duration_since(Instant::now()))
     }
 
-    /// Proposes the next entry if it is due. `deliveries`: how many are under way.
+    /// Proposes the next entry if it is due. `deliveries` is the number of deliveries in flight.
     pub fn propose(&mut self, term: u64, deliveries: usize) {
         self.is_busy = deliveries >= BUSY;
         if self.pause() != Some(Duration::ZERO) {
@@ -145,11 +150,11 @@ impl Writer {
         }
         self.under_way = Some((proposal, writes));
         let node = self.replica.node.clone();
-        // The one before has been applied.
+        // This may replace the future of the previous proposal, whose entry has already been applied.
         self.proposal = Some(Box::pin(async move { (proposal, node.propose(entry.into()).await) }));
     }
 
-    /// Carries the last proposal out, and returns when it has ended.
+    /// Drives the current proposal, and returns its outcome. Never returns while there is none.
     pub async fn proposed(&mut self) -> Proposed {
         let Some(proposal) = &mut self.proposal else { return std::future::pending().await };
         let proposed = proposal.await;
@@ -157,7 +162,8 @@ impl Writer {
         proposed
     }
 
-    /// An entry was applied: returns the results to the callers.
+    /// Handles an applied log entry. If it is the one that this writer has proposed, sends the results to the waiting
+    /// callers.
     pub fn applied(&mut self, proposal: ProposalId, results: Vec<ApplyResult>) {
         let Some((_, writes)) = self.under_way.take_if(|(own, _)| *own == proposal) else { return };
         let mut results = results.into_iter();
@@ -170,7 +176,8 @@ impl Writer {
         }
     }
 
-    /// An entry was not committed, or this is unknown. Records of the leader itself are repeated.
+    /// Handles a proposal that was not committed, or whose fate is unknown. Callers get a refusal, and the leader's own
+    /// records are queued again.
     pub fn failed(&mut self, proposal: ProposalId, error: &NotReplicated) {
         let Some((_, writes)) = self.under_way.take_if(|(own, _)| *own == proposal) else { return };
         self.is_paused = true;
@@ -186,12 +193,13 @@ impl Writer {
         }
     }
 
-    /// Requests that are not in the log yet.
+    /// Number of writes that are queued or being replicated.
     pub fn pending(&self) -> usize {
         self.waiting.len() + self.under_way.as_ref().map_or(0, |(_, writes)| writes.len())
     }
 
-    /// Number of apps and actor types that have used most of their quota, among those that got a job from this replica.
+    /// Number of apps and actor types that have used more than 80 % of their quota. Only those for which this replica
+    /// has stored a job as the leader are known.
     pub fn almost_full(&mut self) -> usize {
         self.replica.machine.with(|state| {
             let quotas = self.limits.quotas(state.format());
