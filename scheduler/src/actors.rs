@@ -1,12 +1,13 @@
-//! Actor placement in the scheduler: the crate `actor_placement` on the log of the jobs
+//! Actor placement in the scheduler. It runs the crate `actor_placement` on the same Raft log as the jobs
 //! (docs/adr/0006-placement-in-the-scheduler.md).
 //!
-//! Every replica runs its hub, because any may lead. Only those with `--placement-enabled` carry streams.
+//! Every replica runs that crate's *hub*, its central task, because any replica may become the leader. Only replicas
+//! with `--placement-enabled` accept placement streams from sidecars.
 //!
-//! | module | has |
+//! | module | contents |
 //! |---|---|
-//! | `consensus` | the log and the leadership, as the hub needs them |
-//! | `detection` | looks for a placement service |
+//! | `consensus` | adapts the scheduler's log and leadership for the hub |
+//! | `detection` | detects a separate placement service, to which the scheduler yields |
 //! | `sidecars` | what sidecars say about placement on their streams of jobs |
 //! | `ring_port` | the port of the placement service, for sidecars before 1.19 |
 
@@ -33,20 +34,21 @@ use crate::args::Config;
 use crate::core::{HostList, Offer, OfferState};
 use crate::replica::Replica;
 
-/// Default of placement's `--replicationFactor`.
+/// The number of virtual nodes per host on the hash ring. It is the default of the placement service's
+/// `--replicationFactor`.
 const REPLICATION_FACTOR: i64 = 100;
 
-/// Placement before its tasks run.
+/// The parts of actor placement that other components need before its tasks are started.
 pub struct Actors {
     metrics: actor_placement::metrics::Metrics,
     /// 1 while this replica accepts `ReportActorTypes`.
     serves: Gauge,
-    /// `None` without the flag.
+    /// What the connected sidecars have said about placement. `None` without `--placement-enabled`.
     pub sidecars: Option<Sidecars>,
     offer: watch::Sender<Offer>,
 }
 
-/// What placement needs of the scheduler.
+/// The parts of the scheduler that actor placement depends on.
 pub struct Surroundings {
     pub replica: Replica,
     pub peers: Credentials,
@@ -109,7 +111,8 @@ impl Actors {
     }
 }
 
-/// Opens and closes the gate of the hub.
+/// The task that tells the hub which placement protocols this replica may serve. It recomputes that whenever the list
+/// of replicas or this replica's own offer to place actors changes.
 struct Gatekeeper {
     address: Arc<str>,
     hosts: watch::Receiver<HostList>,
@@ -124,7 +127,7 @@ impl Gatekeeper {
             let gate = self.hosts.borrow_and_update().gate(&self.address, &self.offer.borrow_and_update());
             self.gate.send_if_modified(|known| std::mem::replace(known, gate) != gate);
             self.serves.set(gate.rendezvous.into());
-            // The senders end only when all tasks stop.
+            // Closed channels are ignored, because the senders are dropped only when all tasks stop.
             tokio::select! {
                 biased;
                 () = stop.cancelled() => return Ok(()),

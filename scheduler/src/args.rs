@@ -20,11 +20,11 @@ use crate::core::Quotas;
 use crate::repair::Restart;
 use crate::replica::address::Broadcast;
 
-/// Default limit for all connections. A namespace can have two thirds of it: five for each of 12,000 sidecars. Three are for
-/// jobs, one for calls and one for the list of replicas.
+/// Default limit on all connections. One namespace may use two thirds of it, which is five for each of 12,000 sidecars.
+/// A sidecar uses three for job streams, one for calls, and one for the list of replicas.
 const CONNECTIONS: usize = 90_000;
 
-/// Range of `--max-job-size`. The lower end is what every release has accepted.
+/// The allowed values of `--max-job-size`, in bytes. The minimum is the size that every release has accepted.
 const JOB_SIZES: RangeInclusive<usize> = 4 << 20..=1 << 30;
 
 /// Delivers jobs and reminders to sidecars when they are due.
@@ -215,7 +215,7 @@ pub enum ConfigError {
     JobSize(String),
     #[error("invalid value for --placement-disseminate-{flag}: {value} is not {allowed}")]
     Duration { flag: &'static str, value: GoDuration, allowed: &'static str },
-    /// The address of a replica has another form.
+    /// An entry of `--etcd-initial-cluster` is malformed.
     #[error("incorrect format for initialPeerList: {0}. Should contain <id>=http://<ip>:<peer-port>")]
     Peer(String),
     #[error("scheduler ID: {0} is not found in initial cluster")]
@@ -254,7 +254,8 @@ pub struct Config {
 #[derive(Clone, Debug)]
 pub struct PlacementOptions {
     pub is_enabled: bool,
-    /// Also without the flag, because this replica may lead others that have it.
+    /// The placement settings. They apply even without `--placement-enabled`, because this replica may be the leader of
+    /// others that have that flag.
     pub settings: Settings,
     /// `--placement-port`.
     pub port: Option<u16>,
@@ -299,7 +300,8 @@ pub struct StoreOptions {
     /// Whether `--force-new-cluster` names this replica.
     pub force_new_cluster: bool,
     pub auto_repair: bool,
-    /// Whether the newest format is asked for, or needed to place actors.
+    /// Whether to raise the store to the newest format as soon as possible. `--raise-format` sets it, and so does
+    /// `--placement-enabled`, which needs that format.
     pub raise_format: bool,
 }
 
@@ -363,7 +365,7 @@ impl Args {
         };
         let folder = match host {
             Host::Kubernetes => self.store.etcd_data_dir.clone(),
-            // Several schedulers may run in the same folder.
+            // Use a subfolder per replica, because several schedulers may share a data folder.
             Host::Standalone => self.store.etcd_data_dir.join(format!("{}-{}", namespace.as_str(), self.id)),
         };
         let snapshot_after = self.store.etcd_snapshot_count.max(1);
@@ -392,7 +394,8 @@ fn quota(of: &'static str, text: &str) -> Result<usize, ConfigError> {
     Ok(usize::try_from(bytes).unwrap_or(usize::MAX))
 }
 
-/// An id ends at the first `=`. A URL must have a port.
+/// Parses the values of `--etcd-initial-cluster`: comma-separated entries such as `id=http://host:2380`. The id ends at
+/// the first `=`, and the URL must have a port.
 fn members(flags: &[String]) -> Result<Members, ConfigError> {
     let entries = flags.iter().flat_map(|flag| flag.split(',')).map(str::trim);
     let member = |entry: &str| {

@@ -1,4 +1,5 @@
-//! Tells `kubectl dapr` what this replica remembers beside the stored jobs.
+//! The RPC through which `kubectl dapr` asks a replica for what the stored jobs do not show: which jobs were given up,
+//! roughly when jobs were stored, and which hash places the actors of a namespace.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,9 +15,10 @@ use crate::core::{Arrivals, Authority, GivenUpTick, Recipients};
 use crate::hub::HubHandle;
 use crate::replica::Replica;
 
+/// Interval at which `note_arrivals` takes a sample.
 const INTERVAL: Duration = Duration::from_secs(5);
 
-/// Trusts its callers. Clones share the notes.
+/// The gRPC service for inspections. It does not authorize its callers. Clones share the samples.
 #[derive(Clone)]
 pub struct Inspector {
     replica: Replica,
@@ -33,7 +35,8 @@ impl Inspector {
         InspectorServer::new(self)
     }
 
-    /// Notes now and then which jobs are stored, which costs less than a time for each.
+    /// Periodically samples the version of the most recently stored job, from which the time of storing any job can be
+    /// estimated. That costs less than keeping a timestamp for each job.
     pub async fn note_arrivals(self, stop: CancellationToken) -> Result<(), BoxError> {
         loop {
             let last = self.replica.machine.with(|state| state.jobs().last_version());

@@ -1,9 +1,10 @@
-//! The part of etcd's API that the `dapr` CLI uses to list, delete, export and import jobs
+//! Emulates the part of etcd's API that the `dapr` CLI uses to list, delete, export and import jobs
 //! (`docs/compatibility/scheduler.md#the-etcd-api`).
 //!
-//! Clients see upstream's records in two folders, `dapr/jobs/` and `dapr/counters/`. Here a counter is a part of its
-//! job. It appears after the first result of the job, and is deleted with it. Reads also find a key in
-//! `dapr/leadership/` for each replica that runs.
+//! Clients see upstream's records under two key prefixes, called folders: `dapr/jobs/` and `dapr/counters/`. A counter
+//! holds a job's finished ticks and failed attempts. Here it is stored as a part of its job, so it appears after the
+//! job's first result, and is deleted with the job. Reads also find a key in `dapr/leadership/` for each running
+//! replica.
 
 mod key_range;
 mod listing;
@@ -26,9 +27,9 @@ use crate::grpc::status;
 use crate::job_store::JobStore;
 use crate::storage::replicated_state::ApplyResult;
 
-/// Access to the jobs.
+/// The operations on the jobs that the etcd API needs.
 pub trait JobTable: Send + Sync + 'static {
-    /// See [`JobStore::once`].
+    /// Returns a handle on which retries of `request` take effect only once; see [`JobStore::once`].
     #[must_use]
     fn once(&self, request: Option<RequestId>) -> Self;
 
@@ -37,7 +38,7 @@ pub trait JobTable: Send + Sync + 'static {
     /// Selected jobs, in the order of their keys.
     fn jobs(&self, selection: &Selection) -> impl Future<Output = Result<Vec<Arc<Job>>, status::Refusal>> + Send;
 
-    /// Reads the jobs as they are now. `look` also gets the size limit of a list.
+    /// Calls `look` with a snapshot of the jobs, and with the maximum size of a list in bytes.
     fn search<T: Send + 'static>(
         &self,
         look: impl FnOnce(&JobView, usize) -> Result<T, status::Refusal> + Send + 'static,
@@ -48,7 +49,7 @@ pub trait JobTable: Send + Sync + 'static {
     /// Ids of the replicas that run.
     fn replicas(&self) -> Result<Vec<String>, status::Refusal>;
 
-    /// Deletes selected jobs, and shows each to `deleted`.
+    /// Deletes the selected jobs, and calls `deleted` with each one.
     fn delete(
         &self,
         selection: &Selection,

@@ -9,15 +9,15 @@
 //! | `scheduler.peers` | the port for other replicas | other replicas | Raft, hub | stop |
 //! | `scheduler.uplink` | the link to the leader | the leader | hub | stop |
 //! | `scheduler.takeover` | jobs that upstream's scheduler left | the folders of all replicas | Raft | stop |
-//! | `scheduler.upkeep` | the room on the volume, unused parts of large jobs | time | Raft, hub | stop |
-//! | `scheduler.format` | the raise of the format | other replicas, time | Raft | stop |
-//! | `scheduler.timekeeping` | a leader with a wrong clock; jobs after a clock was ahead | time | Raft, hub | stop |
+//! | `scheduler.upkeep` | free space on the volume, unused parts of large jobs | time | Raft, hub | stop |
+//! | `scheduler.format` | raising the store format | other replicas, time | Raft | stop |
+//! | `scheduler.timekeeping` | recovery from wrong clocks on the leader | time | Raft, hub | stop |
 //! | `scheduler.verify`, `scheduler.repair` | damage, see [`repair`] | the files, `scheduler repair` | the leader | stop, the process must start again |
 //! | `scheduler.hub` | streams, and all decisions while this replica leads | sidecars, links, Raft, time | streams, links, Raft | stop; ends all streams |
 //! | `scheduler.grpc` | the port for sidecars | sidecars | hub, the leader | stop, then at most 5 s |
 //! | `scheduler.namespaces` | clean-up of deleted namespaces, in Kubernetes | API server | hub | stop |
 //! | `scheduler.undelivered` | the count of due jobs without a stream | hub, time | metrics | stop |
-//! | `scheduler.arrivals` | when jobs were stored | time | `kubectl dapr` | stop |
+//! | `scheduler.arrivals` | estimates of when jobs were stored | time | `kubectl dapr` | stop |
 //! | `scheduler.placement-*`, `placement.*` | actor placement, see [`actors`] | sidecars, Raft, API server | sidecars, Raft, hub | stop |
 //! | `scheduler.cli` | the port for `dapr scheduler` and backups | the CLI | hub, the leader | stop |
 //! | `scheduler.health`, `scheduler.metrics` | their ports | probes, scrapes | | stop |
@@ -75,29 +75,31 @@ use crate::storage::limits::Limits;
 use crate::storage::paths::{STORE_FILE, UPSTREAM_FOLDER};
 use crate::takeover::{TakeoverTask, UpstreamFolder};
 
-/// Time limit of a shutdown: the last results, the handover, and the end of all streams. Below the 15 s that sidecars
-/// expect.
+/// Time limit for a shutdown, which covers the last delivery results, the leadership transfer, and closing all streams.
+/// It is below the 15 s that sidecars expect.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(14);
-/// Upstream's keepalive. A sidecar that gets PINGs this often sends none itself.
+/// Interval of HTTP/2 keepalive PINGs, as in upstream. A sidecar that gets PINGs this often sends none itself.
 const PING_INTERVAL: Duration = Duration::from_secs(3);
 const PING_TIMEOUT: Duration = Duration::from_secs(5);
-/// Sidecars connect to every replica at once, and need some of them for the first time much later. They close a
-/// connection themselves that they did not use for half an hour.
+/// How long a new connection may stay without a request. Sidecars connect to all replicas at once, but may first use a
+/// connection much later. They close an unused one themselves after half an hour.
 const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_hours(1);
-/// Concurrent calls of one connection: a workflow may schedule hundreds of reminders at once.
+/// Maximum number of concurrent calls on one connection. A workflow may schedule hundreds of reminders at once.
 const CALLS_PER_CONNECTION: u32 = 256;
-/// Calls and streams of all connections, except the free ones. A namespace can have two thirds of them: ten for each of
-/// 12,000 sidecars.
+/// Maximum number of concurrent calls and streams on all connections, not counting `FREE_CALLS`. One namespace may use
+/// two thirds of them, which is ten for each of 12,000 sidecars.
 const CALLS: usize = 196_608;
-/// Free calls and streams of each connection. A connection for jobs has one stream, and a second one while the sidecar
-/// replaces it.
+/// Number of calls and streams per connection that do not count against `CALLS`. A connection for jobs has one stream,
+/// and a second one while the sidecar replaces it.
 const FREE_CALLS: usize = 4;
-/// Connections of one identity from one address: five for each of 128 sidecars, as many as the other services accept.
+/// Maximum number of connections with one identity from one address. It allows five for each of 128 sidecars, which is
+/// as many sidecars as the other services accept.
 const CONNECTIONS_PER_PEER: usize = 640;
-/// Connections of one address without mTLS: all sidecars of a machine are one peer then.
+/// Maximum number of connections from one address without mTLS. It is higher because all sidecars of a machine then
+/// count as one peer.
 const CONNECTIONS_PER_ADDRESS: usize = 8192;
 
-/// A scheduler that runs. Tests use its parts.
+/// A running scheduler. The public fields give tests access to its parts.
 pub struct Scheduler {
     pub tasks: TaskSet,
     /// Address of the gRPC server.
@@ -140,7 +142,7 @@ pub async fn run(config: Config) -> Result<(), BoxError> {
     Err(format!("cannot start again, although {restart}: {}", restart.exec()).into())
 }
 
-/// `None` if the store is not the reason why a task has ended.
+/// Returns the reason to restart the process in place, if a task has ended because of the store. Otherwise `None`.
 fn restart_after(error: &TaskError, faults: &Faults) -> Option<Restart> {
     match error {
         TaskError::Failed { source, .. } if source.is::<Restart>() => source.downcast_ref().cloned(),
@@ -213,7 +215,7 @@ async fn start_tasks(config: Config) -> Result<Scheduler, BoxError> {
     Ok(Scheduler { tasks, address, health_address, node, jobs, hub: hub_handle, placement, serving, faults })
 }
 
-/// Upstream's tests wait for this text, and for those of [`listen`].
+/// Wraps a startup error in upstream's wording. Upstream's tests wait for this text, and for the texts in [`listen`].
 fn fatal(error: &BoxError) -> BoxError {
     format!("Fatal error running scheduler: {}", runtime::error_chain(&**error)).into()
 }
@@ -295,7 +297,7 @@ fn peer_routes(raft: PeerService, leader: &LeaderClient, hub: &HubHandle, folder
         .add_service(folder.clone().server())
 }
 
-/// Deletes the jobs of deleted namespaces, if there is Kubernetes.
+/// Starts the task that deletes the jobs of deleted namespaces. Does nothing outside of Kubernetes.
 async fn spawn_namespaces(
     tasks: &mut TaskSet,
     config: &Config,
@@ -317,7 +319,8 @@ struct RepairParts {
     hub: HubHandle,
 }
 
-/// Serves the `dapr` CLI and the commands of this program, and repairs the store.
+/// Starts the port for the `dapr` CLI, `kubectl dapr` and this binary's own commands. Also starts the tasks that verify
+/// and repair the store, and the one that samples when jobs were stored.
 async fn spawn_cli(
     tasks: &mut TaskSet,
     config: &Config,
@@ -351,7 +354,8 @@ fn admission(config: &Config) -> Admission {
         .first_request(FIRST_REQUEST_TIMEOUT)
         .streams(CALLS_PER_CONNECTION)
         .requests(CALLS, FREE_CALLS)
-        // A namespace can have two thirds of the bytes that are still arriving: its whole budget.
+        // One namespace may use two thirds of this limit on partly received requests, which then equals its memory
+        // budget.
         .request_bytes(grpc::budget_for(config.store.max_job_size) / 2 * 3)
 }
 

@@ -1,4 +1,4 @@
-//! Names, types and labels of metrics are an API. Most are upstream's.
+//! The scheduler's Prometheus metrics. Their names, types and labels are an API, and most are upstream's.
 
 pub(crate) mod backlog;
 mod etcd;
@@ -23,6 +23,7 @@ pub use health::Health;
 pub use limits::Limits;
 pub use without_sidecar::WithoutSidecar;
 
+/// The label `type` of the job metrics: `job` for the job of an app, `actor` for a reminder.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 pub struct Kind {
     r#type: &'static str,
@@ -48,12 +49,12 @@ impl Kind {
     }
 }
 
-/// Buckets as in upstream, in milliseconds.
+/// A histogram of delivery latencies with upstream's buckets, in milliseconds.
 fn latencies() -> Histogram {
     Histogram::new([100.0, 500.0, 1000.0, 5000.0, 10000.0])
 }
 
-/// Clones share the metrics.
+/// All metrics of the scheduler. Clones update the same metrics.
 #[derive(Clone, Debug)]
 pub struct Metrics {
     streams: Gauge,
@@ -69,7 +70,7 @@ pub struct Metrics {
     latency: Family<Kind, Histogram>,
     errors: Family<OfReason, Counter>,
     pub unknown: UnknownMessages,
-    /// Only the leader reports them.
+    /// The metrics of concurrency limits, which only the leader reports.
     pub limits: Limits,
     pub etcd: Etcd,
     pub health: Health,
@@ -145,7 +146,8 @@ impl Metrics {
         metrics
     }
 
-    /// `rate` would miss the jobs before the first sample of a series.
+    /// Creates the series of the job counters with the value 0. Otherwise Prometheus's `rate` would miss the jobs that
+    /// were counted before a series' first sample.
     fn start_at_zero(&self) {
         let Self { created, not_created, triggered, failed, undelivered, given_up, .. } = self;
         for family in [created, not_created, triggered, failed, undelivered, given_up] {
@@ -191,7 +193,7 @@ impl Metrics {
         self.bulk_deleted.inc();
     }
 
-    /// Counts a result that came `after` the delivery.
+    /// Counts the result of a delivery. `after` is the time from the delivery to the result.
     pub fn answered(&self, kind: Kind, outcome: Outcome, after: Duration) {
         let family = match outcome {
             Outcome::Success => &self.triggered,

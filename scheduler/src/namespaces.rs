@@ -1,7 +1,7 @@
-//! Deletes the jobs of deleted namespaces. [`Orphans`] decides when.
+//! Deletes the jobs of deleted Kubernetes namespaces. [`Orphans`] decides when.
 //!
-//! A namespace counts as deleted if neither the watch nor a single request finds it, because jobs of a new namespace
-//! may arrive before its event.
+//! A namespace counts as missing only if both the watch and a direct `GET` fail to find it, because the jobs of a new
+//! namespace may arrive before its watch event.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,10 +20,11 @@ use crate::grpc::status::Refusal;
 use crate::job_store::JobStore;
 use crate::replica::clock;
 
-/// Interval of clean-ups without an event. Another replica may have been the leader at the last event.
+/// Interval of clean-ups in the absence of watch events. They are needed because another replica may have been the
+/// leader at the last event.
 const CLEAN_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Deletes jobs only while this replica leads.
+/// Watches the namespaces on every replica, but deletes jobs only while this replica leads.
 pub struct NamespacesTask {
     client: Client,
     jobs: JobStore,
@@ -35,8 +36,8 @@ impl NamespacesTask {
         Self { client, jobs }
     }
 
-    /// Runs until `stop` is cancelled. `up` becomes ready after the first list, also if it fails: nothing else needs
-    /// it.
+    /// Runs until `stop` is cancelled. `up` becomes ready after the first attempt to list the namespaces, even a failed
+    /// one, because nothing else depends on that list.
     pub async fn run(self, up: Target, stop: CancellationToken) -> Result<(), BoxError> {
         let (orphans, changed) = (Mutex::new(Orphans::default()), Notify::new());
         let collection = Collection::new(&ApiResource::erase::<Namespace>(&())).metadata_only();
@@ -76,7 +77,8 @@ impl NamespacesTask {
             let fate = match Api::<Namespace>::all(self.client.clone()).get(namespace).await {
                 Ok(_) => continue,
                 Err(kube::Error::Api(status)) if is_missing(&status, namespace) => {
-                    // A new leader may not know all streams yet.
+                    // If the answer is unknown, assume that a sidecar is connected: a new leader may not know all
+                    // streams yet.
                     if self.jobs.is_served(Arc::clone(namespace)).await != Some(false) {
                         orphans.lock().served(namespace, clock::read().uptime);
                     }

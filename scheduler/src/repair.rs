@@ -1,14 +1,14 @@
-//! Finds damage in the store, and repairs it. `docs/scheduler.md#damage` is for users.
+//! Finds damage in the store, and repairs it. `docs/scheduler.md#damage` describes this for users.
 //!
-//! | module | has |
+//! | module | contents |
 //! |---|---|
-//! | `verify` | reads all files in the background |
-//! | `disk` | tells a failing disk from damage |
+//! | `verify` | verifies checksums in the background |
+//! | `disk` | distinguishes a failing disk from a damaged file |
 //! | `task` | what a replica does about its [health](raft::Health), and the [steps](crate::core::cluster::recovery) of the command |
-//! | `restart` | starts the process again in place, because only then are all files closed |
-//! | `files` | the copy that is set aside, and the marks beside the store |
-//! | `salvage` | makes a new store of what is readable |
-//! | `service`, `command` | the two ends of `scheduler repair` |
+//! | `restart` | restarts the process in place, which is the only way to close all files of the store |
+//! | `files` | sets stores aside, and keeps marker files that make this crash-safe |
+//! | `salvage` | builds a new store from the readable jobs of a damaged one |
+//! | `service`, `command` | the server and the client of `scheduler repair` |
 
 mod command;
 mod disk;

@@ -1,6 +1,6 @@
-//! This replica's member of the cluster, with its copy of the jobs.
+//! One replica of the scheduler: its Raft node, its copy of the jobs, and its clock.
 //!
-//! This directory has its life from `opening` to `stopping`, its address and its clock.
+//! The submodules cover its life cycle from `opening` to `stopping`, its address for sidecars, and its timekeeping.
 
 pub mod address;
 pub(crate) mod clock;
@@ -20,7 +20,7 @@ pub use crate::replica::clock::{Clock, simulate_clock};
 use crate::storage::replicated_state::ReplicatedState;
 use crate::storage::volume::Volume;
 
-/// Clones share all parts.
+/// A handle to this replica. Clones share all state.
 #[derive(Clone)]
 pub struct Replica {
     pub node: Node,
@@ -36,7 +36,8 @@ impl Replica {
         Self { node, machine, volume, faults, clock: Clock::default(), wants_newest_format: Arc::default() }
     }
 
-    /// The format is raised as soon as this replica leads and all can read the newest. Returns false if that was known.
+    /// Requests the newest store format. It is raised as soon as this replica leads and all replicas can read it.
+    /// Returns false if it had already been requested.
     pub fn want_newest_format(&self) -> bool {
         !self.wants_newest_format.swap(true, Ordering::Relaxed)
     }
@@ -50,12 +51,12 @@ impl Replica {
         self.node.number()
     }
 
-    /// The format of the cluster, as far as this replica knows it.
+    /// The cluster's store format, according to the log entries that this replica has applied.
     pub fn format(&self) -> u32 {
         self.machine.with(|state| state.format())
     }
 
-    /// Runs something that takes long, or may wait for the disk.
+    /// Runs `run` on a blocking thread. Use it for work that takes long or may wait for the disk.
     pub async fn compute<T: Send + 'static>(&self, run: impl FnOnce() -> T + Send + 'static) -> Result<T, JoinError> {
         self.node.compute(run).await
     }

@@ -1,13 +1,13 @@
-//! Takes over the jobs that upstream's scheduler left in its data folder
-//! (`docs/compatibility/scheduler.md#the-data-folder`). The folder stays as it is.
+//! Takes over the jobs that upstream's Go scheduler left in the data folder of its embedded etcd
+//! (`docs/compatibility/scheduler.md#the-data-folder`). That folder is only read, never changed.
 //!
-//! | module | has |
+//! | module | contents |
 //! |---|---|
 //! | `bolt`, `wal`, `etcd_store` | etcd's database and log, and the keys in them |
 //! | `error` | why a folder cannot be taken over |
 //! | `folder` | the service through which the leader reads the folders of all replicas |
-//! | `task` | stores the jobs, once for all replicas |
-//! | `outdated_store` | detects that upstream's scheduler ran again |
+//! | `task` | the leader's task that imports the jobs, once for the whole cluster |
+//! | `outdated_store` | detects that upstream's scheduler has run again, as after a rollback |
 
 mod bolt;
 mod error;
@@ -32,9 +32,9 @@ pub use folder::{UpstreamFolder, check_size};
 pub use outdated_store::{set_aside_if_outdated, set_aside_stray_folder};
 pub use task::TakeoverTask;
 
-/// etcd's database, within its folder.
+/// The path of etcd's database, relative to its data folder.
 const DATABASE: &str = "member/snap/db";
-/// The folder of its write-ahead log.
+/// The folder of etcd's write-ahead log, relative to its data folder.
 const WAL: &str = "member/wal";
 
 /// The jobs that one member of upstream's cluster had.
@@ -44,21 +44,21 @@ pub struct UpstreamJobs {
     pub records: Vec<JobRecord>,
     /// Keys of jobs that cannot be used, with the reasons.
     pub unusable: Vec<(String, Unusable)>,
-    /// Term of the last entry in the member's log.
+    /// The Raft term of the last entry in the member's etcd log.
     pub term: u64,
-    /// Index of this entry.
+    /// The index of that last entry.
     pub index: u64,
 }
 
 impl UpstreamJobs {
-    /// Size of all jobs, as it counts for the limit.
+    /// Total bytes of all jobs, as the quotas count them.
     pub fn size(&self) -> usize {
         let size = |record: &JobRecord| record.spec().map_or(0, |spec| spec.size());
         self.records.iter().map(size).sum()
     }
 }
 
-/// Reads the folder that has `member` in it.
+/// Reads all jobs from an etcd data folder, which is the parent of `member`.
 pub fn read(folder: &Path, now: Timestamp) -> Result<UpstreamJobs, Error> {
     let EtcdStore { mut keys, term, index, .. } = load(folder)?;
     let jobs = keys.split_off(&b"dapr/jobs/"[..]);
@@ -94,7 +94,7 @@ fn load(folder: &Path) -> Result<EtcdStore, Error> {
     Ok(store)
 }
 
-/// `None` if the job is finished.
+/// Converts upstream's records of a job and of its counter to a `Put`. `None` if the job has no ticks left.
 fn record(key: &str, job: &[u8], counter: Option<&[u8]>, now: Timestamp) -> Result<Option<JobRecord>, Unusable> {
     let counter = counter.map(StoredCounter::decode).transpose()?;
     let job = UpstreamJob::read(key, job)?;

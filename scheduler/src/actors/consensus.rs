@@ -1,4 +1,5 @@
-//! The scheduler's log and leadership, as placement's hub needs them.
+//! Adapts the scheduler's Raft log and leadership to the interfaces of the crate `actor_placement`. Actors can be
+//! placed only once the store has format 2.
 
 use std::time::Duration;
 
@@ -12,9 +13,9 @@ use crate::replica::Replica;
 use crate::storage::codec;
 use crate::storage::replicated_state::FORMAT_2;
 
-/// Interval of checks whether the format was raised.
+/// Interval at which a leader checks whether the store has been raised to format 2.
 const FORMAT_INTERVAL: Duration = Duration::from_millis(100);
-/// Interval of warnings until then.
+/// Interval of the warnings while the store is still in format 1.
 const WARNING_INTERVAL: Duration = Duration::from_mins(1);
 
 impl Log for Replica {
@@ -27,7 +28,8 @@ impl Log for Replica {
     }
 }
 
-/// Tells the hub whether this replica leads.
+/// Tells actor placement who leads. While the store is in format 1, this replica's own leadership is reported as
+/// unknown.
 pub struct LeadershipTask {
     replica: Replica,
     consensus: Consensus,
@@ -44,7 +46,7 @@ impl LeadershipTask {
         let mut of_raft = self.replica.node.leadership();
         loop {
             let leadership = *of_raft.borrow_and_update();
-            // A replica of format 1 would skip the records.
+            // A replica that only knows format 1 would skip the records of placement.
             let must_wait = matches!(leadership, raft::Leadership::Leading { .. }) && self.replica.format() < FORMAT_2;
             self.changes.send_replace(if must_wait {
                 Leadership::Unknown

@@ -1,5 +1,7 @@
-//! Looks for a placement service: in Kubernetes for its pods, elsewhere at the addresses that sidecars name.
-//! [`Presence`] decides what follows.
+//! Detects whether a separate placement service runs, in which case the scheduler must not place actors.
+//!
+//! In Kubernetes it watches for that service's pods. Elsewhere it probes the placement addresses that sidecars name.
+//! [`Presence`] turns the results into this replica's offer to place actors.
 
 use std::collections::BTreeSet;
 use std::error::Error as _;
@@ -24,17 +26,20 @@ use crate::args::Config;
 use crate::core::{Offer, OfferState, Presence, Sighting};
 use crate::replica::clock;
 
-/// Selects the pods of a placement service, also those of upstream's.
+/// The label selector for the pods of a placement service, whether this project's or upstream's.
 const PODS: &str = "app=dapr-placement-server";
-/// Time between two looks: usually, while a placement service has just gone missing, and at least.
+/// The usual interval between two checks.
 const INTERVAL: Duration = Duration::from_secs(5);
+/// The interval between checks while a placement service has just gone missing, but does not count as gone yet.
 const INTERVAL_IN_DOUBT: Duration = Duration::from_millis(400);
+/// Minimum time between two checks.
 const PAUSE: Duration = Duration::from_millis(100);
 /// Time limit for connecting to an address, and for its answer.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub enum Source {
-    /// Tenants choose the addresses that sidecars name, so a scheduler in a cluster connects to none of them.
+    /// Watches the pods, in Kubernetes. Tenants choose the addresses that sidecars name, so a scheduler in a cluster
+    /// must not connect to them.
     Pods(Box<Informer>),
     Addresses(Prober),
 }
@@ -90,7 +95,7 @@ impl Source {
 trait Lookout {
     async fn look(&mut self) -> Sighting;
 
-    /// Returns when another look is worth it.
+    /// Returns when something has changed that may give `look` a different result.
     async fn changed(&mut self);
 }
 
@@ -120,7 +125,7 @@ impl Lookout for watch::Receiver<Sighting> {
     }
 
     async fn changed(&mut self) {
-        // The sender ends only together with this task.
+        // The error can be ignored, because the sender is dropped only together with this task.
         drop(watch::Receiver::changed(self).await);
     }
 }
@@ -149,7 +154,8 @@ impl Lookout for Prober {
 }
 
 impl Prober {
-    /// Opens a stream without messages. A service that is silent after the handshake counts.
+    /// Whether a placement service answers at `address`, tested by opening an empty stream. A server that completes the
+    /// handshake and then stays silent counts as one. A scheduler's own placement port does not.
     async fn is_placement(&self, address: &str) -> bool {
         let Ok(endpoint) = endpoint(address) else { return false };
         let connecting =

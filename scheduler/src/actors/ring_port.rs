@@ -1,4 +1,5 @@
-//! The port of the placement service, for sidecars before 1.19. They accept only its identity there.
+//! Serves the protocol of the placement service (the *ring* protocol) on a separate port, for sidecars before Dapr
+//! 1.19. Those sidecars accept only the placement service's identity, so this port has a certificate of its own.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,16 +18,17 @@ use super::Sidecars;
 use crate::args::Config;
 use crate::core::HostList;
 
-/// Header of all responses, so that schedulers do not take this port for a placement service.
+/// A header on every response from this port, so that a scheduler that probes it does not mistake it for a real
+/// placement service.
 pub const SERVED_BY_SCHEDULER: &str = "daprcp-scheduler";
-/// Pause after sentry has refused the identity.
+/// Delay before asking again after sentry has refused to issue the placement service's identity.
 const RETRY: Duration = Duration::from_secs(2);
 
 pub struct RingPort {
     address: String,
     port: u16,
     max_connections: usize,
-    /// `None` without mTLS.
+    /// How to get the certificate with the placement service's identity from sentry. `None` without mTLS.
     workload: Option<WorkloadOptions>,
     service: RingService,
 }
@@ -44,7 +46,8 @@ impl RingPort {
         }
     }
 
-    /// A refusal of sentry delays only this port. During an upgrade an earlier sentry may answer.
+    /// Obtains the certificate, and serves the port. If sentry refuses, as an earlier release may during an upgrade,
+    /// this retries without affecting the rest of the scheduler.
     pub async fn run(self, stop: CancellationToken) -> Result<(), BoxError> {
         while !stop.is_cancelled() {
             let (security, identity) = Security::start(self.workload.clone())?;
@@ -60,7 +63,8 @@ impl RingPort {
         Ok(())
     }
 
-    /// Listens only with a certificate, because a sidecar waits 20 s for a handshake.
+    /// Opens the port only once there is a certificate, because a sidecar that connected earlier would wait 20 s for
+    /// the handshake.
     async fn serve(&self, security: &Security, stop: &CancellationToken) -> Result<(), BoxError> {
         let Some(Ok(())) = stop.run_until_cancelled(security.ready()).await else { return Ok(()) };
         let listener = admin::listen(&self.address, self.port).await?;
@@ -82,7 +86,8 @@ pub struct Connection(PlacementService, Peer, LastRead);
 impl grpc_server::Service for RingService {
     type Connection = Connection;
 
-    /// A sidecar of 1.19 changes to the scheduler's protocol only if it cannot connect here. Otherwise it would move its
+    /// Refuses sidecars that support the scheduler's own protocol, unless their namespace already uses the ring. A 1.19
+    /// sidecar switches to that protocol only if it cannot connect here. If it were admitted, it would move its whole
     /// namespace to the ring.
     fn admits(&self, peer: &Peer) -> bool {
         let has_ring = |id: SpiffeId| self.hosts.borrow().ring_namespaces.contains(id.namespace().as_str());

@@ -1,4 +1,5 @@
-//! What the sidecars on this replica say about placement when they open a stream of jobs.
+//! Tracks what the sidecars on this replica say about actor placement when they open a job stream: whether they support
+//! placement by the scheduler, as those from Dapr 1.19 on do, and which placement addresses they are configured with.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -12,20 +13,21 @@ use runtime::CancellationToken;
 use runtime::log_limiter::cut;
 use tokio::sync::Notify;
 
-/// Placement addresses that count, of one stream and of all. Clients choose them.
+/// Maximum number of placement addresses that are taken from one stream. Clients choose them, so they need a limit.
 const MAX_OF_STREAM: usize = 8;
+/// Maximum number of placement addresses that are probed in total.
 const MOST: usize = 32;
-/// Longest DNS name, and a port.
+/// Maximum length of an address in bytes: the longest DNS name, plus a port.
 const LONGEST_ADDRESS: usize = 260;
 
-/// Address and SPIFFE ID of a peer. Only with both it is one pod.
+/// Identifies a pod by its IP address and SPIFFE ID; neither is unique alone. `None` for a peer without an identity.
 type Origin = Option<(IpAddr, String)>;
 
 fn origin(peer: &Peer) -> Origin {
     Some((peer.remote_addr().ip(), peer.id().ok()?.to_string()))
 }
 
-/// Clones share the state.
+/// The registry of the connected sidecars. Clones share the state.
 #[derive(Clone)]
 pub struct Sidecars(Arc<Shared>);
 
@@ -33,7 +35,7 @@ struct Shared {
     known: Mutex<Known>,
     changed: Notify,
     incapable: Gauge,
-    /// Whether sidecars before 1.19 can be served.
+    /// Whether `--placement-port` is set, without which sidecars before 1.19 cannot be served.
     has_ring_port: bool,
     warned: Once,
 }
@@ -42,11 +44,11 @@ struct Shared {
 struct Known {
     /// Sidecars that know `ReportActorTypes`, with the number of their streams.
     capable: BTreeMap<Origin, usize>,
-    /// The other sidecars, likewise.
+    /// The sidecars that do not know `ReportActorTypes`, with the number of their streams.
     older: BTreeMap<Origin, usize>,
-    /// The tokens of [`Sidecars::while_older`].
+    /// The tokens that [`Sidecars::while_older`] has handed out.
     presumed_older: BTreeMap<Origin, CancellationToken>,
-    /// With the number of streams that name each.
+    /// The placement addresses that sidecars name, each with the number of streams that name it.
     addresses: BTreeMap<String, usize>,
 }
 
@@ -59,7 +61,8 @@ impl Known {
         origin.is_some() && self.older.contains_key(origin) && !self.capable.contains_key(origin)
     }
 
-    /// To be called when a stream of this origin has opened or ended.
+    /// Cancels the token from `while_older` if `origin` no longer counts as an older sidecar. Call this whenever one of
+    /// its streams opens or ends.
     fn reconsider(&mut self, origin: &Origin) {
         if !self.is_older(origin)
             && let Some(token) = self.presumed_older.remove(origin)
@@ -69,7 +72,7 @@ impl Known {
     }
 }
 
-/// Counts a stream until it is dropped.
+/// Keeps a job stream in the registry until this value is dropped.
 pub struct Registration {
     sidecars: Sidecars,
     origin: Origin,
@@ -110,7 +113,7 @@ impl Sidecars {
         Registration { sidecars: self.clone(), origin, is_capable, addresses }
     }
 
-    /// Whether any sidecar may need this scheduler for its actors, and the placement addresses of all.
+    /// Returns whether any sidecar may need this scheduler to place its actors, and the placement addresses to probe.
     pub(super) fn read(&self) -> (bool, Vec<String>) {
         let known = self.0.known.lock();
         (!known.capable.is_empty() || self.0.has_ring_port, known.addresses.keys().take(MOST).cloned().collect())
@@ -122,13 +125,14 @@ impl Sidecars {
         origin.is_some() && self.0.known.lock().capable.contains_key(&origin)
     }
 
-    /// If this peer has streams, and all are of a sidecar before 1.19: a token that is cancelled when that ends.
+    /// If this peer has job streams and all are from a sidecar before 1.19, returns a token that is cancelled when that
+    /// stops being true.
     pub fn while_older(&self, peer: &Peer) -> Option<CancellationToken> {
         let (origin, mut known) = (origin(peer), self.0.known.lock());
         known.is_older(&origin).then(|| known.presumed_older.entry(origin).or_default().clone())
     }
 
-    /// Returns when [`Self::read`] has more to tell.
+    /// Returns when a new stream may have changed the result of [`Self::read`].
     pub(super) async fn changed(&self) {
         self.0.changed.notified().await;
     }

@@ -1,4 +1,4 @@
-//! Connects a blocking thread, which writes or reads a backup, with a gRPC stream. The slower side sets the pace.
+//! Bridges between blocking I/O on a backup and a gRPC stream of chunks, with backpressure in both directions.
 
 use std::io::{self, Cursor, Read, Write};
 use std::sync::mpsc::{RecvTimeoutError, sync_channel};
@@ -10,13 +10,15 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
-/// Size limit of a chunk, far below that of a gRPC message.
+/// Maximum size of a chunk in bytes, far below the size limit of a gRPC message.
 pub const CHUNK: usize = 512 << 10;
-/// How long a replica waits for the next step of a client. A backup keeps outdated files on the volume meanwhile.
+/// How long a backup or restore waits for the other side to send or read the next chunk. A stalled backup keeps
+/// obsolete files on the leader's volume.
 pub const STALL_TIMEOUT: Duration = Duration::from_mins(1);
+/// Interval at which a blocked write calls its guard.
 const GUARD_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Each write becomes a chunk, and returns when that was taken.
+/// A blocking writer that sends each write as one chunk, and returns once the stream has taken it.
 pub struct ChunkWriter {
     chunks: mpsc::Sender<BackupChunk>,
     taken: std::sync::mpsc::Receiver<()>,
@@ -25,7 +27,7 @@ pub struct ChunkWriter {
 }
 
 impl ChunkWriter {
-    /// Writes fail once `guard` does, also while they wait.
+    /// Adds a check that each write calls, repeatedly while it is blocked. An error from `guard` fails the write.
     pub fn guarded(self, guard: impl Fn() -> io::Result<()> + Send + 'static) -> Self {
         Self { guard: Box::new(guard), ..self }
     }
@@ -34,7 +36,7 @@ impl ChunkWriter {
 impl Write for ChunkWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let length = bytes.len().min(CHUNK);
-        // If the stream is gone, the next step fails.
+        // A send error is ignored: if the stream is gone, the wait below fails.
         drop(self.chunks.blocking_send(BackupChunk { data: bytes[..length].to_vec() }));
         let began = Instant::now();
         while began.elapsed() < self.stall_limit {
@@ -53,8 +55,8 @@ impl Write for ChunkWriter {
     }
 }
 
-/// Runs `write` on a blocking thread, and returns its bytes and then its failure. Its writes fail once the stream is
-/// dropped, or is not read for `stall_limit`.
+/// Runs `write` on a blocking thread, and returns a stream of the bytes that it writes, followed by its error if it
+/// fails. Its writes fail once the stream is dropped, or is not read for `stall_limit`.
 pub fn send(
     stall_limit: Duration,
     write: impl FnOnce(ChunkWriter) -> io::Result<()> + Send + 'static,
@@ -63,7 +65,7 @@ pub fn send(
     let writer = ChunkWriter { chunks, taken, stall_limit, guard: Box::new(|| Ok(())) };
     let writing = tokio::task::spawn_blocking(move || write(writer));
     let chunks = ReceiverStream::new(queue).map(move |chunk| {
-        // The writer may have given up.
+        // The error can be ignored: the writer may have timed out and gone.
         let _ = take.try_send(());
         Ok(chunk)
     });
@@ -73,7 +75,7 @@ pub fn send(
     chunks.chain(stream::once(writing).filter_map(failure))
 }
 
-/// The bytes of a stream. Reads block.
+/// A blocking reader of the bytes in a stream of chunks.
 pub struct ChunkReader {
     chunks: mpsc::Receiver<io::Result<BackupChunk>>,
     chunk: Cursor<Vec<u8>>,
@@ -92,7 +94,8 @@ impl Read for ChunkReader {
     }
 }
 
-/// Runs `read` with the bytes of a stream. Its reads fail if the stream does, or is silent for `stall_limit`.
+/// Calls `read` with a blocking reader of `stream`, and feeds that reader until the returned future completes. Reads
+/// fail if the stream fails, or is silent for `stall_limit`.
 pub async fn receive<F: Future>(
     stream: impl Stream<Item = Result<BackupChunk, Status>>,
     stall_limit: Duration,

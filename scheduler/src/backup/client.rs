@@ -1,4 +1,4 @@
-//! Calls the RPCs for backups.
+//! The client that `scheduler backup` and `scheduler restore` use to call a running scheduler.
 
 use std::fs::File;
 use std::io::{self, BufWriter, Read, Write};
@@ -20,12 +20,13 @@ use tonic::{Code, Status};
 use super::chunks::{self, CHUNK, STALL_TIMEOUT};
 use super::file;
 
-/// How long connections are tried, and the pause between two. Network policies may admit a new pod only after seconds.
+/// How long the client keeps trying to connect. Network policies may admit a new pod only after some seconds.
 const CONNECT_LIMIT: Duration = Duration::from_secs(10);
+/// Delay between two attempts to connect.
 const CONNECT_PAUSE: Duration = Duration::from_millis(500);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const CERTIFICATE_TIMEOUT: Duration = Duration::from_mins(1);
-/// Interval and time limit of HTTP/2 PINGs, which find a replica whose machine is gone.
+/// Both the interval and the timeout of HTTP/2 PINGs, which detect a replica whose machine is gone.
 const PING: Duration = Duration::from_secs(10);
 
 /// How a command reaches the scheduler.
@@ -77,7 +78,7 @@ impl Connection {
 }
 
 impl Client {
-    /// Writes a backup, verifies it on the way, and returns the number of its jobs.
+    /// Downloads a backup to `output`, verifying it on the way. Returns the number of its jobs.
     pub async fn save(mut self, output: File) -> Result<u64, BoxError> {
         let chunks = self.0.save(SaveBackup {}).await.map_err(|status| explained(&status))?.into_inner();
         let copy = |input| spawn_blocking(move || file::verify(Copying { input, output }));
@@ -85,7 +86,7 @@ impl Client {
     }
 
     pub async fn restore(mut self, mut input: File) -> Result<Restored, BoxError> {
-        // The scheduler reads nothing while it stores a large job.
+        // No stall timeout here, because the scheduler reads nothing while it stores a large job.
         let chunks = chunks::send(Duration::MAX, move |output| {
             let mut output = BufWriter::with_capacity(CHUNK, output);
             io::copy(&mut input, &mut output).and_then(|_| output.flush())
@@ -110,7 +111,7 @@ fn explained(status: &Status) -> BoxError {
     }
 }
 
-/// Writes all that is read.
+/// A reader that also copies everything it reads to `output`, like `tee`.
 struct Copying<R> {
     input: R,
     output: File,

@@ -21,7 +21,7 @@ use super::{file, offline};
 use crate::repair::Repair;
 use crate::replica::clock;
 
-/// Stands for standard input or output.
+/// The path argument that means standard input or standard output.
 const STANDARD: &str = "-";
 
 pub enum Command {
@@ -78,7 +78,7 @@ impl Command {
     pub fn run(self) -> ExitCode {
         let outcome = tokio::runtime::Runtime::new().map_err(BoxError::from).and_then(|runtime| {
             let outcome = runtime.block_on(self.until_signal());
-            // A thread may still wait for a pipe.
+            // Do not wait for blocking threads: one may still be blocked on a pipe.
             runtime.shutdown_background();
             outcome
         });
@@ -111,7 +111,8 @@ fn parse<A: Parser>(name: &str) -> A {
     A::from_arg_matches(&command.get_matches_from(std::env::args_os().skip(1))).unwrap_or_else(|error| error.exit())
 }
 
-/// Shows why sentry issues no certificate. The log goes to standard output.
+/// Turns on the logging of warnings, which explain for example why sentry issues no certificate. The log goes to
+/// standard output, so do not call this if the backup goes there too.
 fn log_warnings() -> Result<(), BoxError> {
     let log = LogArgs { log_level: "warn".into(), ..LogArgs::default() };
     Ok(runtime::logging::init("dapr.scheduler", &log)?)
@@ -162,7 +163,7 @@ impl Backup {
         if let Some(keep) = self.keep {
             destination::remove_oldest(&path, keep).map_err(about(folder))?;
         }
-        // The image has no other program that could list them.
+        // List the backups here, because the container image has no other program that could.
         for kept in destination::all_dated(folder).map_err(about(folder))? {
             eprintln!("kept: {}, {} bytes", kept.display(), kept.metadata().map_err(about(&kept))?.len());
         }

@@ -1,4 +1,5 @@
-//! Files for backups: none is overwritten, and none has its name before it is complete.
+//! Creates and prunes backup files. An existing file is never overwritten, and a backup gets its final name only when
+//! it is complete.
 
 use std::fs::{self, File};
 use std::io;
@@ -9,26 +10,28 @@ use jiff::Timestamp;
 use jiff::civil::DateTime;
 use tempfile::NamedTempFile;
 
-/// Name of a backup in a folder, with its time in UTC. Later ones sort last.
+/// The `strftime` pattern for the name of a backup in a folder, with the time in UTC. The names sort chronologically.
 const DATED: &str = "jobs-%Y-%m-%dT%H-%M-%SZ.backup";
-/// Beginning and end of the name of a [`Draft`].
+/// The temporary name of a [`Draft`] has this prefix, and the suffix `DRAFT_SUFFIX`.
 const DRAFT_PREFIX: &str = "jobs-";
 const DRAFT_SUFFIX: &str = ".unfinished";
 
-/// A file that is being written. Only its owner may read it. Dropping it removes it.
+/// A backup file that is still being written, under a temporary name. Only its owner may read it. It is deleted if
+/// dropped before `finish`.
 pub struct Draft {
     file: NamedTempFile,
     path: PathBuf,
 }
 
 impl Draft {
-    /// `path`: its later name.
+    /// Creates a draft that will be renamed to `path`. Fails if `path` exists.
     pub fn create(path: &Path) -> io::Result<Self> {
         if path.symlink_metadata().is_ok() {
             return Err(io::Error::other("it exists, and is not overwritten"));
         }
         let file = tempfile::Builder::new().prefix(DRAFT_PREFIX).suffix(DRAFT_SUFFIX).tempfile_in(folder_of(path))?;
-        // Not all file systems have locks.
+        // The lock shows that the draft is not abandoned. Errors are ignored, because not all file systems support
+        // locks.
         drop(file.as_file().try_lock());
         Ok(Self { file, path: path.to_owned() })
     }
@@ -37,7 +40,7 @@ impl Draft {
         self.file.as_file().try_clone()
     }
 
-    /// Gives it its name, also after a crash.
+    /// Syncs the file and renames it to its final path, durably.
     pub fn finish(self) -> io::Result<()> {
         self.file.as_file().sync_all()?;
         self.file.persist_noclobber(&self.path)?;
@@ -53,7 +56,7 @@ pub fn dated(folder: &Path, time: Timestamp) -> PathBuf {
     folder.join(time.strftime(DATED).to_string())
 }
 
-/// The files in a folder that have such a name, in the order of their names.
+/// Lists the files in `folder` whose names pass `is_wanted`, sorted by name.
 fn files(folder: &Path, is_wanted: impl Fn(&str) -> bool) -> io::Result<Vec<PathBuf>> {
     let mut found = fs::read_dir(folder)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>()?;
     found.retain(|path| path.file_name().and_then(|name| name.to_str()).is_some_and(&is_wanted));
@@ -76,7 +79,8 @@ pub fn remove_abandoned_drafts(folder: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Removes the oldest dated backups beside `new`, until `keep` are left. That one stays whatever the clock says.
+/// Deletes the oldest dated backups in the folder of `new`, until `keep` are left. `new` itself is always kept, even if
+/// a wrong clock made its name sort earlier.
 pub fn remove_oldest(new: &Path, keep: NonZeroUsize) -> io::Result<()> {
     let others = all_dated(folder_of(new))?.into_iter().filter(|path| path != new);
     others.rev().skip(keep.get() - 1).try_for_each(fs::remove_file)

@@ -1,4 +1,4 @@
-//! Writes the jobs of a store into a backup, and reads them. [`job_backup`] has the format.
+//! Writes the jobs of a store to a backup file, and reads them back. The crate [`job_backup`] defines the file format.
 
 use std::io::{self, Read, Write};
 use std::iter::repeat_n;
@@ -11,7 +11,8 @@ use proto::jobs::v1 as encoded;
 use crate::core::state::encoding;
 use crate::core::{Job, JobView, MAX_KEY_LENGTH, Spec};
 
-/// Writes a backup, and returns the number of its jobs. After a failure it lacks its end. Waits for the disk.
+/// Writes all `jobs` as a backup, and returns their number. After a failure the output lacks its end marker, so it
+/// cannot pass for complete. Blocks on the disk.
 pub fn write(jobs: &JobView, output: impl Write) -> io::Result<u64> {
     let (mut frames, mut count) = (FrameWriter::begin(output)?, 0_u64);
     for job in jobs.all() {
@@ -56,7 +57,8 @@ impl<R: Read> Reader<R> {
         job_backup::Reader::begin(input).map(Self)
     }
 
-    /// The next job without its content, and the size of that. `None` once, at the end of a complete backup.
+    /// Reads the next job without its content, and also returns the content's size in bytes. Returns `None` at the end
+    /// of a complete backup, and must not be called again after that.
     pub fn next_job(&mut self) -> Result<Option<(Job, usize)>, FileError> {
         let Some(job) = self.0.next_job()? else { return Ok(None) };
         let job = encoding::read_job(job).map_err(|error| self.0.damaged(error.to_string()))?;

@@ -1,4 +1,4 @@
-//! Makes a backup from the store of a replica that does not run, and changes none of its files.
+//! Makes a backup directly from the store of a stopped replica, without changing any of its files.
 
 use std::fs::{self, File, TryLockError};
 use std::io::Write;
@@ -15,16 +15,16 @@ use crate::storage::replicated_state::ReplicatedState;
 use crate::storage::symlinks::{links_to_folder, temporary_folder};
 use crate::storage::volume::{Folder, Volume};
 
-/// Returns the number of jobs. Waits for the disk.
+/// Writes a backup of the store whose main file is `store`, and returns the number of jobs. Blocks on the disk.
 pub fn save(store: &Path, output: impl Write) -> Result<u64, BoxError> {
     match store.metadata().ok().filter(fs::Metadata::is_file).map(|file| file.len()) {
         Some(1..) => Store::verify_file(store)?,
-        // The file has lost its content, but the folder has the jobs.
+        // The main file has lost its content, but the folder beside it still has the jobs.
         Some(0) if Store::log_folder(store).is_dir() => {}
         // An empty file would be read as a new store.
         _ => return Err(format!("{} is not the file of a store, such as {STORE_FILE}", store.display()).into()),
     }
-    // No replica can start while this is open.
+    // Holding the store open keeps a replica from starting on it.
     let opened = Store::open_to_read(store)?;
     opened.admit(ReplicatedState::NEWEST_FORMAT)?;
     let links = links_to_folder(store)
@@ -42,7 +42,8 @@ pub fn save(store: &Path, output: impl Write) -> Result<u64, BoxError> {
     Ok(jobs)
 }
 
-/// `linked` stands for `store` among the links to its folder.
+/// Loads the jobs of `store`, and writes the backup. `linked` is the corresponding path in the temporary folder of
+/// symbolic links, through which the jobs are read.
 fn write(store: &Path, opened: &Store, linked: &Path, output: impl Write) -> Result<u64, BoxError> {
     let volume: Arc<dyn Volume> = Arc::new(Folder::open(linked)?);
     let state = Machine::<ReplicatedState>::read_stopped(opened.clone(), volume)?;
@@ -54,7 +55,8 @@ fn write(store: &Path, opened: &Store, linked: &Path, output: impl Write) -> Res
 
 /// Like [`save`], with the readable jobs of a store that may be damaged.
 pub fn salvage(store: &Path, output: impl Write) -> Result<u64, BoxError> {
-    // No replica can start while this is locked. The file may be lost, and not all file systems have locks.
+    // The lock keeps a replica from starting on the store. Other errors are ignored: the file may be lost, and not all
+    // file systems support locks.
     let lock = File::open(store);
     if let Ok(Err(TryLockError::WouldBlock)) = lock.as_ref().map(File::try_lock_shared) {
         return Err(format!("{} is already open in a running replica: leave out --store", store.display()).into());

@@ -1,4 +1,5 @@
-//! Stores the jobs of a backup on the leader, in batches that take turns with other requests.
+//! Restores the jobs of a backup on the leader. They are written in batches, so that other requests are served in
+//! between.
 
 use std::io::Read;
 
@@ -13,7 +14,7 @@ use crate::grpc::status::Refusal;
 use crate::job_store::JobStore;
 use crate::storage::limits::Limits;
 
-/// No more jobs are added to a batch of this size. Their log entry delays all others.
+/// Size in bytes at which a batch is closed, because all other writes wait while its log entry is replicated.
 const BATCH_SIZE: usize = PART / 2;
 
 /// Why a restore has stopped.
@@ -25,7 +26,8 @@ enum Failure {
     Refused(#[from] Refusal),
 }
 
-/// Replaces no job. A failure tells how far it came.
+/// Stores the jobs from the backup `input`, skipping those whose keys exist. An error says how many jobs were stored
+/// before it.
 pub async fn restore(jobs: &JobStore, input: impl Read + Send + 'static) -> Result<Restored, Status> {
     let mut restored = Restored::default();
     let outcome = store_all(jobs, input, &mut restored).await;
@@ -79,7 +81,7 @@ async fn store_all(jobs: &JobStore, input: impl Read + Send + 'static, count: &m
 
 struct Batch<R> {
     records: Vec<JobRecord>,
-    /// `None` after the last job.
+    /// The reader for the remaining jobs; `None` at the end of the backup.
     rest: Option<Reader<R>>,
 }
 

@@ -19,15 +19,16 @@ use crate::core::Room;
 use crate::grpc::status::Refusal;
 use crate::grpc::{LEADER_WAIT_TIMEOUT, LeaderClient};
 
-/// How often a call that waits for a leader looks for one.
+/// Polling interval while a call waits for a leader.
 const LEADER_CHECK: Duration = Duration::from_millis(100);
 /// Marks a call that a follower has passed on, so that it is not passed back.
 const FORWARDED: &str = "forwarded";
-/// No namespace has this name, so backups have their own connection to the leader.
+/// The name under which backups get their connection to the leader. These connections are keyed by namespace, and no
+/// namespace has this name, so backups share theirs with no other calls.
 const CONNECTION: &str = "||backups";
 const VOLUME_FILLS: &str = "the leader's volume fills up during this backup: read it faster, or enlarge the volumes";
 
-/// Trusts its callers, who get the jobs of all namespaces.
+/// The gRPC service for backups. It does not authorize its callers, who can read and write the jobs of all namespaces.
 pub struct BackupService {
     leader: LeaderClient,
 }
@@ -37,7 +38,8 @@ impl BackupService {
         BackupsServer::new(Self { leader })
     }
 
-    /// Waits for a leader. `None` if it is this replica.
+    /// Waits until there is a leader. Returns a client for it, or `None` if this replica is the leader. Without
+    /// `may_forward`, waits until this replica leads.
     async fn other_leader(&self, may_forward: bool) -> Result<Option<BackupsClient<Channel>>, Refusal> {
         let limit = Instant::now() + LEADER_WAIT_TIMEOUT;
         while !self.leader.jobs().leads() {
@@ -47,7 +49,8 @@ impl BackupService {
             if Instant::now() > limit {
                 return Err(Refusal::NoLeader);
             }
-            // Nothing announces the end of a takeover.
+            // Poll, because a leader is ready only after the takeover of upstream's jobs, and nothing announces its
+            // end.
             tokio::time::sleep(LEADER_CHECK).await;
         }
         Ok(None)
@@ -73,7 +76,8 @@ impl Backups for BackupService {
             return Ok(Response::new(leader.save(forwarded(SaveBackup {})).await?.into_inner().boxed()));
         }
         let (view, limits) = (self.leader.jobs().read(|jobs| jobs.apart())?, self.leader.jobs().limits().clone());
-        // Files that are merged meanwhile cannot be deleted before the backup ends.
+        // The backup pins the files that it reads, even if they are merged meanwhile. So abort it if the volume runs
+        // short and has lost more than a margin of free space since the start.
         let at_first = limits.space().free;
         let guard = move || {
             let space = limits.space();
@@ -96,7 +100,7 @@ impl Backups for BackupService {
     async fn restore(&self, request: Request<Streaming<BackupChunk>>) -> Result<Response<Restored>, Status> {
         let (may_forward, chunks) = (may_forward(&request), request.into_inner());
         if let Some(mut leader) = self.other_leader(may_forward).await? {
-            // If the stream breaks, the leader finds the file incomplete.
+            // If the client's stream breaks, just end the forwarded one. The leader then finds the file incomplete.
             let chunks = chunks.scan((), |(), chunk| future::ready(chunk.ok()));
             return Ok(Response::new(leader.restore(forwarded(chunks)).await?.into_inner()));
         }

@@ -1,4 +1,5 @@
-//! Parses the keys of a request that writes.
+//! Parses the keys of etcd requests that write, and presents jobs as etcd records. A write may name only one key, or
+//! one prefix, under `dapr/jobs/` or `dapr/counters/`.
 
 use prost::Message as _;
 use proto::etcd::KeyValue;
@@ -7,6 +8,7 @@ use super::refusal::EtcdError;
 use super::stored;
 use crate::core::{Counter, Job, Selection};
 
+/// One of the two key prefixes under which upstream stores a job and its counter of finished ticks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Folder {
     Jobs,
@@ -23,7 +25,7 @@ pub(super) enum Keys {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct KeyRange {
     pub folder: Folder,
-    /// Keys of jobs, without the folder.
+    /// The keys of the jobs, without the folder's prefix.
     pub keys: Keys,
 }
 
@@ -35,7 +37,7 @@ impl Folder {
         }
     }
 
-    /// Whether the folder has a record for the job.
+    /// Whether the folder has a record for the job. A counter exists only once the job has had a result.
     pub(super) fn has(self, job: &Job) -> bool {
         self == Self::Jobs || job.progress.counter != Counter::default()
     }

@@ -1,4 +1,5 @@
-//! Finds the records of a read. Its limit applies before any content is loaded.
+//! Answers an etcd range request from the stored jobs. The request's limit on the number of records is applied before
+//! the content of any job is kept in memory.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -12,14 +13,14 @@ use crate::core::{Job, JobView, Spec};
 use crate::grpc::status::Refusal;
 use crate::grpc::wire;
 
-/// A key in the range of a read.
+/// A key within the requested range: a job's record in one of the two folders, or the key of a running replica.
 enum Found {
     Job(Folder, Arc<Job>),
     Replica(Vec<u8>),
 }
 
-/// The records of a read, and how many there are without its limit. `replicas`: their keys, in order. Fails above
-/// `most` bytes.
+/// Returns the records that `request` asks for, and the number that match regardless of its limit. `replicas` yields
+/// the keys of the running replicas, in order. Fails if the result would exceed `most` bytes.
 pub fn list(
     request: &RangeRequest,
     jobs: &JobView,
@@ -73,7 +74,7 @@ impl Found {
         if let Self::Job(_, job) = self { job.spec.inline_size() } else { 0 }
     }
 
-    /// Bytes that its record has beside [`Self::size`].
+    /// The bytes of job content that the record has in addition to [`Self::size`].
     fn content_size(&self) -> usize {
         let Self::Job(Folder::Jobs, job) = self else { return 0 };
         job.omitted + job.spec.upload.map_or(0, |upload| upload.size)

@@ -1,4 +1,4 @@
-//! Serves clients of etcd on each replica, and passes their requests to the leader.
+//! Serves the etcd API for the `dapr` CLI on each replica, and forwards its requests to the leader.
 
 use proto::etcd::kv_server::{Kv, KvServer};
 use proto::etcd::{
@@ -11,7 +11,8 @@ use super::service::KvService;
 use crate::grpc::{LeaderClient, budget_for};
 use crate::job_store::JobStore;
 
-/// `etcdserverpb.KV`, for clients. A deletion that is repeated because the leader was lost may find nothing.
+/// The service `etcdserverpb.KV`, as clients see it. If the leader is lost during a deletion, the retry may report that
+/// nothing was deleted, although the first attempt succeeded.
 #[derive(Clone)]
 pub struct KvProxy(LeaderClient);
 

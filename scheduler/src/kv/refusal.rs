@@ -24,7 +24,7 @@ pub enum EtcdError {
     Mixed,
     #[error("etcdserver: too many operations in txn request")]
     TooManyOperations,
-    /// Without its counter the job would start again.
+    /// A deletion names a counter but not its job. Without its counter, the job would start again from its first tick.
     #[error("a counter can be deleted only together with its job")]
     LoneCounter,
     #[error("{key:?} cannot be stored: {reason}")]

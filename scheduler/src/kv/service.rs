@@ -1,4 +1,5 @@
-//! Implements etcd's API on the jobs.
+//! Implements etcd's KV API on the stored jobs, for the `dapr` CLI. Clients see each job as upstream's two records: the
+//! job itself, and a counter of its finished ticks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,15 +23,15 @@ use super::{JobTable, listing};
 use crate::core::{Existing, Job, JobRecord, JobView};
 use crate::grpc::request_id::request_id;
 
-/// Operations in a transaction, as in etcd. `dapr scheduler import` sends as many.
+/// Maximum number of operations in a transaction, as in etcd. `dapr scheduler import` sends batches of this size.
 const MAX_OPERATIONS: usize = 128;
 
-/// How long an imported job that is overdue waits for its counter at least; the dispatcher holds it back until the
-/// import has ended. An import sends all jobs before the first counter, and a job without its counter would repeat
-/// finished ticks.
+/// Minimum time from the import of a job without a counter to its first delivery. If this delays the job, the
+/// dispatcher also holds it back until the import has ended. An import sends all jobs before the first counter, and
+/// without its counter a job would repeat its finished ticks.
 const COUNTER_DELAY: SignedDuration = SignedDuration::from_secs(10);
 
-/// Folder with a key for each replica that runs. Upstream's tests wait for them.
+/// The key prefix under which each running replica has a key. Upstream's tests wait for these keys.
 const REPLICAS: &str = "dapr/leadership/";
 
 /// etcd's service `etcdserverpb.KV`, for `dapr scheduler`.
@@ -51,7 +52,7 @@ struct JobRecords {
 struct Deleted {
     jobs: usize,
     counters: usize,
-    /// The jobs, if the client wants them.
+    /// The deleted jobs, if the client has asked for the previous values.
     kept: Vec<Arc<Job>>,
 }
 
@@ -98,7 +99,8 @@ impl<T: JobTable> KvService<T> {
         let ranges = requests.iter().map(|request| KeyRange::parse(&request.key, &request.range_end));
         let ranges: Vec<KeyRange> = ranges.collect::<Result<_, _>>()?;
         let jobs: Vec<&KeyRange> = ranges.iter().filter(|range| range.folder == Folder::Jobs).collect();
-        // For each request, the index of the deletion that covers it.
+        // For each request, the index in `jobs` of the deletion with the same keys. A counter can be deleted only
+        // together with its job.
         let deletions = ranges.iter().map(|range| jobs.iter().position(|deleted| deleted.keys == range.keys));
         let deletions: Vec<usize> = deletions.collect::<Option<_>>().ok_or(EtcdError::LoneCounter)?;
         let mut all_deleted = Vec::new();
@@ -117,7 +119,7 @@ impl<T: JobTable> KvService<T> {
     }
 
     async fn delete(&self, keys: &Keys, are_kept: bool) -> Result<Deleted, EtcdError> {
-        // Read before, because the content of a large job is gone with it.
+        // Read the jobs first, because the content of a large job cannot be read after its deletion.
         let kept = if are_kept { self.select(keys).await? } else { Vec::new() };
         let mut deleted = Deleted { kept, ..Deleted::default() };
         let count = |job: Arc<Job>| {
@@ -193,8 +195,8 @@ fn group_by_job(requests: Vec<PutRequest>) -> Result<BTreeMap<String, JobRecords
     Ok(jobs)
 }
 
-/// The change that a put causes. A counter without a job, or after which no tick follows, is a remainder of an earlier
-/// job.
+/// Converts the puts for one job to a record for the log. A counter on its own updates the progress of `known`, the
+/// stored job. It is ignored as a leftover of an earlier job if no job is stored, or if no tick would follow it.
 fn change(
     key: &str,
     records: &JobRecords,

@@ -1,11 +1,11 @@
-//! Any range of keys, as reads may name it.
+//! An arbitrary range of keys, as an etcd read may request it.
 
 use super::key_range::Keys;
 
-/// From `key` to `end`, exclusive.
+/// The keys from `key` up to, but excluding, `end`.
 pub(super) struct Span<'a> {
     pub key: &'a [u8],
-    /// As in etcd: empty for only `key`, and a zero byte for no end.
+    /// As in etcd, an empty `end` selects only `key`, and a single zero byte means that there is no upper bound.
     pub end: &'a [u8],
 }
 
@@ -18,14 +18,17 @@ impl Span<'_> {
         }
     }
 
-    /// Keys that include all of the span in this folder, without the folder; `None` if it has none there.
+    /// Narrows the search within `folder`, a key prefix such as `dapr/jobs/`. Returns a key or prefix, relative to the
+    /// folder, that covers all keys of the span there. It may cover more, so filter with `contains`. `None` if the span
+    /// has no keys in the folder.
     pub fn in_folder(&self, folder: &str) -> Option<Keys> {
         if self.end.is_empty() {
             return Some(Keys::One(str::from_utf8(self.key).ok()?.strip_prefix(folder)?.to_owned()));
         }
         let first = self.key.max(folder.as_bytes());
         let rest = first.strip_prefix(folder.as_bytes()).filter(|_| self.contains(first))?;
-        // The end shares the prefix of all keys, or is the first key after it.
+        // Use the common prefix of the first key and the end. If the end is exactly the first key after a prefix that
+        // is one byte longer, use that longer prefix.
         let shared = first.iter().zip(self.end).take_while(|(one, other)| one == other).count();
         let is_next = self.end.len() == shared + 1
             && first.get(shared).and_then(|byte| byte.checked_add(1)) == Some(self.end[shared]);

@@ -1,4 +1,5 @@
-//! Converts between upstream's records and jobs.
+//! Converts between this scheduler's jobs and the records that upstream's scheduler stores in etcd: one for the job,
+//! and one for its counter of finished ticks. The etcd API and the takeover of upstream's data both use it.
 
 use bytes::Bytes;
 use jiff::Timestamp;
@@ -25,7 +26,7 @@ pub enum Unusable {
     /// The job is invalid, for example without a target or too large.
     #[error(transparent)]
     Refused(#[from] Refusal),
-    /// A request with this metadata would not find the job.
+    /// The job's key does not match the target in its metadata, so a request with that metadata would not find the job.
     #[error("its metadata are of a job whose key begins with {0:?}")]
     Misplaced(String),
     #[error(transparent)]
@@ -35,8 +36,9 @@ pub enum Unusable {
 /// A job of upstream, without its counter.
 #[derive(Debug)]
 pub struct UpstreamJob {
-    /// Has the times that upstream stored.
+    /// The job, with the absolute start and expiry times that upstream stored.
     pub spec: Spec,
+    /// Upstream's id for this instance of the job. A counter belongs to the job only if it has the same id.
     partition_id: u64,
 }
 
@@ -64,14 +66,16 @@ impl UpstreamJob {
         Ok(Self { spec: Spec { key, target, concurrency_key, plan, content, upload: None }, partition_id })
     }
 
-    /// Progress of the job; `None` if it is finished.
+    /// The job's progress according to `counter`, which is ignored if it belongs to an earlier job with the same key.
+    /// `None` if the job is finished.
     pub fn progress(&self, counter: Option<&StoredCounter>, now: Timestamp) -> Option<Progress> {
         let own = counter.filter(|counter| counter.job_partition_id == self.partition_id);
         progress(&self.spec.plan, own.map(read_counter).unwrap_or_default(), now)
     }
 }
 
-/// Before 1.18.3 upstream accepted a time zone in front of an interval, and ignored it.
+/// Removes a time zone in front of an `@every` interval. Upstream before 1.18.3 accepted and ignored it there, while
+/// the current parser rejects it.
 fn without_ignored_zone(schedule: String) -> String {
     let is_ignored = matches!(Schedule::parse(&schedule), Err(ScheduleError::IntervalInTimeZone(_)));
     match schedule.find("@every ").filter(|_| is_ignored) {
@@ -80,7 +84,8 @@ fn without_ignored_zone(schedule: String) -> String {
     }
 }
 
-/// Progress after a counter. A job whose schedule cannot be parsed stays until it is replaced.
+/// Plans the next tick after those in `counter`; `None` if the job is finished. A job whose schedule cannot be parsed
+/// is parked: it stays stored, but is never due.
 pub fn progress(plan: &Plan, counter: Counter, now: Timestamp) -> Option<Progress> {
     plan.progress(counter, now).unwrap_or_else(|_| Some(Progress::parked(counter)))
 }
@@ -118,7 +123,7 @@ pub fn write_counter(job: &Job) -> StoredCounter {
     StoredCounter { job_partition_id: job.version.0, count, last_trigger: last.map(write_time), attempts }
 }
 
-/// Go's calendar ends a day later than jiff's, on a date that people write for "never".
+/// Converts a time, clamping it to jiff's range. Go's range ends a day later, on a date that people write for "never".
 fn read_time(time: &prost_types::Timestamp) -> Timestamp {
     let time = i128::from(time.seconds) * 1_000_000_000 + i128::from(time.nanos);
     let bounded = time.clamp(Timestamp::MIN.as_nanosecond(), Timestamp::MAX.as_nanosecond());

@@ -15,7 +15,7 @@ use tokio::sync::Mutex;
 use crate::core::{Audience, DiskError, Recipients, workflow_audiences};
 use crate::replica::Replica;
 
-/// Counting stops here, because it reads the disk.
+/// Counting stops at this many jobs, because it reads from the disk.
 const MAX_COUNTED: usize = 10_000;
 const MAX_TYPES: usize = 50;
 
@@ -26,7 +26,7 @@ type HttpError = (StatusCode, String);
 struct Question {
     namespace: String,
     app: String,
-    /// Separated by commas.
+    /// The actor types whose reminders also count, separated by commas.
     #[serde(default)]
     actor_types: String,
     #[serde(default = "a_minute")]
@@ -42,11 +42,12 @@ struct Answer {
     jobs: usize,
 }
 
-/// The port is open before the store is.
+/// The handler of `/backlog`. It gets its replica later, through `open`, because the metrics port is served before the
+/// store is open.
 #[derive(Default)]
 pub struct Backlog {
     replica: OnceLock<Replica>,
-    /// Anybody may ask, so only one count runs at a time.
+    /// Lets only one count run at a time, because the endpoint needs no authentication.
     turn: Arc<Mutex<()>>,
 }
 
@@ -86,13 +87,13 @@ async fn answer(
 ) -> Result<Json<Answer>, HttpError> {
     let audiences = question.audiences()?;
     let unavailable = |why: &str| (StatusCode::SERVICE_UNAVAILABLE, format!("this replica {why}\n"));
-    // An outdated zero would stop an app that has work.
+    // A replica that may be behind must not answer: a stale zero would make the autoscaler stop an app that has work.
     let is_current = |replica: &&Replica| {
         replica.node.status().quorum && replica.node.is_ready() && replica.machine.with(|state| state.is_complete())
     };
     let replica =
         backlog.replica.get().filter(is_current).ok_or_else(|| unavailable("does not know the current jobs"))?;
-    // It goes with the count, which runs on if the client leaves.
+    // The guard moves into the blocking task, because the count continues even if the client disconnects.
     let turn = backlog.turn.clone().lock_owned().await;
     let (now, within) = (replica.clock.read().clock, SignedDuration::from_secs(question.within_seconds.into()));
     let until = now.saturating_add(within).unwrap_or(now);

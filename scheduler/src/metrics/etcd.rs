@@ -5,13 +5,13 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 use raft::Status;
 
-/// Clones share the metrics. Counts begin when the process starts.
+/// The metrics with etcd's names. Clones update the same metrics, and all counts start at zero with the process.
 #[derive(Clone, Debug, Default)]
 pub struct Etcd {
     has_leader: Gauge,
     is_leader: Gauge,
     leader_changes: Counter,
-    /// Term of the last known leader. Not registered.
+    /// The Raft term of the last known leader, used to detect leader changes. It is not exported.
     term: Gauge,
     committed: Gauge,
     applied: Gauge,

@@ -1,4 +1,4 @@
-//! Metrics of what a replica runs on: its files, its volume and its clock.
+//! Metrics about the health of a replica's store, the space on its volume, and the offset of its clock.
 
 use actor_placement::metrics::durations;
 use prometheus_client::metrics::family::Family;
@@ -9,7 +9,7 @@ use prometheus_client::registry::Registry;
 use crate::core::{Room, Space};
 use crate::replica::Replica;
 
-/// Clones share the metrics.
+/// The health metrics of this replica. Clones update the same metrics.
 #[derive(Clone, Debug)]
 pub struct Health {
     state: Family<[(&'static str, &'static str); 1], Gauge>,
@@ -56,7 +56,8 @@ impl Health {
     pub fn report(&self, replica: &Replica, space: Space) {
         self.set_state(Some(replica.node.health()));
         self.possible_loss.set(replica.node.possible_loss().try_into().unwrap_or_default());
-        // Not the whole file system, which may be the disk of a node with many other users.
+        // Report the bytes used by the store plus the free bytes, and not the size of the file system, which may be a
+        // node's disk with many other users.
         self.size.set(space.usable.try_into().unwrap_or_default());
         self.used.set(space.usable.saturating_sub(space.free).try_into().unwrap_or_default());
         self.short.set((space.room() != Room::Enough).into());

@@ -1,4 +1,5 @@
-//! Metrics of concurrency limits.
+//! Metrics of the concurrency limits that sidecars declare: the deliveries in flight, the waiting jobs, and the
+//! throttled deliveries of each limit.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -14,7 +15,7 @@ use prometheus_client::metrics::gauge::ConstGauge;
 
 use crate::core::LimitState;
 
-/// Limit for the series of each metric, because tenants choose the labels.
+/// Maximum number of series per metric. It limits the cardinality, because tenants choose the label values.
 const MAX_SERIES: usize = 1000;
 
 #[derive(Clone, Debug, Default)]

@@ -1,4 +1,4 @@
-//! Reports due jobs that no sidecar can take.
+//! A task that periodically counts the due jobs for which no sidecar is connected, and updates their metrics.
 
 use std::time::Duration;
 
@@ -11,15 +11,15 @@ use crate::replica::Replica;
 
 const INTERVAL: Duration = Duration::from_secs(5);
 
-/// Counts only while this replica leads.
+/// Runs until `stop` is cancelled, but counts only while this replica leads.
 pub async fn run(replica: Replica, hub: HubHandle, metrics: Metrics, stop: CancellationToken) -> Result<(), BoxError> {
     let work = async {
         let mut known = Undelivered::default();
         loop {
-            // Nothing announces that a job on the disk has become due.
+            // Poll, because nothing announces that a job on disk has become due.
             tokio::time::sleep(INTERVAL).await;
             if !replica.leads() {
-                // The leadership may have ended during the last count.
+                // Clear the gauge, which a count may have set just after the leadership ended.
                 metrics.without_sidecar.set(Vec::new());
                 continue;
             }

@@ -1,4 +1,4 @@
-//! The gauge of due jobs that no sidecar can take.
+//! The gauge `jobs_without_sidecar`: the due jobs of each app or actor type for which no sidecar is connected.
 
 use std::fmt;
 use std::sync::Arc;
@@ -31,7 +31,8 @@ impl Collector for WithoutSidecar {
                 Recipients::App(id) => ("app_id", escape(id)),
                 Recipients::ActorType(name) => ("actor_type", escape(name)),
             };
-            // Prometheus gives the label `namespace` to the scheduler's own.
+            // The label is not called `namespace`, because Prometheus sets that to the namespace of the scheduler's
+            // pod.
             let labels = [("app_namespace", escape(&audience.namespace)), recipients];
             ConstGauge::new(i64::try_from(*jobs).unwrap_or(i64::MAX)).encode(family.encode_family(&labels)?)?;
         }

@@ -1,4 +1,5 @@
-//! The command `scheduler repair`. It asks its replica for one step after another, also across restarts.
+//! The command `scheduler repair`. It polls the local replica, which takes one step of the repair for each call, and
+//! prints the progress. It keeps polling while the replica restarts.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -12,8 +13,9 @@ use tokio::time::{Instant, sleep};
 use tonic::Code;
 
 const PAUSE: Duration = Duration::from_millis(500);
-/// For how long the replica may not answer: at first, and while it starts again.
+/// How long the command waits for the replica's first answer.
 const FIRST_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long the command waits for each later answer. The replica may be restarting meanwhile.
 const RESTART_TIMEOUT: Duration = Duration::from_mins(5);
 
 /// Shows the state of all replicas, verifies the store of a running one, and repairs it: from the other replicas, or from
@@ -68,7 +70,7 @@ impl Repair {
                 }
                 Err(_) => {}
             }
-            // The replica answers each call at once, and announces nothing.
+            // Poll, because the replica answers each call at once and sends no notifications.
             sleep(PAUSE).await;
         }
     }

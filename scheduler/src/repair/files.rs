@@ -1,14 +1,15 @@
-//! The files of repairs, beside the store. After a crash, each step is repeated or has not begun.
+//! Manages the files that a repair keeps beside the store. They are named like the store's main file, plus an
+//! extension. Each step is crash-safe: after a crash it either has not begun, or is repeated.
 //!
-//! | ending | is |
+//! | extension | meaning |
 //! |---|---|
 //! | `.damaged` | the last damaged store that was set aside, with its folder |
-//! | `.former` | a store that was set aside with jobs that no other may have; it is never removed |
-//! | `.keep` | has the name of that store while it is renamed |
-//! | `.repairs` | when the last ones were, in seconds since 1970 |
-//! | `.rejoin` | exists until the replica votes again: it must not found a cluster |
+//! | `.former` | a store that was set aside, and may have the only copy of some jobs; it is never removed |
+//! | `.keep` | holds the new name of a store while it is being renamed to `.former` |
+//! | `.repairs` | the times of the last repairs, in seconds since 1970 |
+//! | `.rejoin` | marks that the replica must not bootstrap a cluster; removed when it votes again |
 //! | `.new` | a store of salvaged jobs, with its folder |
-//! | `.salvaged` | exists from when that is complete until it has become the store |
+//! | `.salvaged` | marks that `.new` is complete; removed when that has become the store |
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
@@ -22,7 +23,7 @@ use crate::replica::clock;
 use crate::storage::ballast;
 use crate::storage::paths::{folder_of, former_name};
 
-/// So many repairs within an hour are made unasked. A disk that needs more needs a person.
+/// Maximum number of automatic repairs within an hour. A disk that needs more needs a person to look at it.
 const MAX_REPAIRS: usize = 3;
 const REPAIRS: &str = "repairs";
 const KEEP: &str = "keep";
@@ -81,12 +82,12 @@ pub fn may_repair_unasked(store: &Path) -> bool {
     repairs(store).iter().filter(is_recent).count() < MAX_REPAIRS
 }
 
-/// The replica votes again.
+/// Removes the marker `.rejoin`. Call this once the replica is a voter again.
 pub fn rejoined(store: &Path) -> io::Result<()> {
     if_it_exists(fs::remove_file(store.with_added_extension(REJOIN)))
 }
 
-/// The salvaged store is complete, and becomes the store at the next start.
+/// Marks the salvaged store as complete, so that it replaces the damaged one at the next start.
 pub fn commit_salvaged(store: &Path) -> io::Result<()> {
     mark(store, SALVAGED)
 }
@@ -94,7 +95,8 @@ pub fn commit_salvaged(store: &Path) -> io::Result<()> {
 fn rename(store: &Path, copy: &Path) -> io::Result<()> {
     ballast::release(store);
     mark(store, REJOIN)?;
-    // The file goes first: a folder without one counts as damage, and is set aside later.
+    // Rename the file first. After a crash in between, the folder without its file counts as damage, and is set aside
+    // later.
     if_it_exists(fs::rename(store, copy))?;
     if folder_of(store).try_exists()? {
         if_it_exists(fs::remove_dir_all(folder_of(copy)))?;
@@ -103,6 +105,7 @@ fn rename(store: &Path, copy: &Path) -> io::Result<()> {
     sync_folder(store)
 }
 
+/// Renames the store to `.damaged`, and records the time of this repair.
 fn set_aside(store: &Path) -> io::Result<()> {
     rename(store, &damaged_copy(store))?;
     let times = repairs(store).into_iter().chain([clock::now()]).map(|at| at.as_second().to_string());
@@ -114,6 +117,7 @@ fn set_aside(store: &Path) -> io::Result<()> {
     Ok(())
 }
 
+/// Renames the store to an unused `.former` name, under which it is kept for good.
 fn keep(store: &Path) -> io::Result<()> {
     let note = store.with_added_extension(KEEP);
     if store.try_exists()? || !note.try_exists()? {
@@ -126,7 +130,8 @@ fn keep(store: &Path) -> io::Result<()> {
     fs::remove_file(note).and_then(|()| sync_folder(store))
 }
 
-/// Finishes what the last process has decided, before the store is opened. Returns what came before the store.
+/// Carries out the repair that the previous process decided on. Call this before the store is opened. Returns whether
+/// the store replaces one that was set aside, in which case the replica must not bootstrap a cluster.
 pub fn prepare(store: &Path, restart: &Restart) -> io::Result<Origin> {
     let (new, is_complete) = (salvaged(store), store.with_added_extension(SALVAGED));
     if is_complete.try_exists()? {

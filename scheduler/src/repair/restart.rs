@@ -1,4 +1,5 @@
-//! Starts the process again in place. Kubernetes would wait up to five minutes before it restarts a container.
+//! Restarts the process in place, with `exec`. If it exited instead, Kubernetes would wait up to five minutes before it
+//! restarts the container.
 
 use std::os::unix::process::CommandExt as _;
 use std::process::Command;
@@ -6,21 +7,23 @@ use std::{env, io};
 
 use raft::{Fault, Faults};
 
-/// Why the process has started again. It only passes this variable to itself.
+/// Why the process restarts, and so what the new process must do with the store. The value is passed in an environment
+/// variable that is not meant for users.
 #[derive(Clone, Debug, Default, PartialEq, Eq, thiserror::Error)]
 pub enum Restart {
     #[default]
     #[error("the store is opened again")]
     Plain,
-    /// A leader has removed this replica.
+    /// Set the damaged store aside, and start with an empty one. The leader has already removed this replica from the
+    /// cluster.
     #[error("the store is set aside")]
     Replace,
-    /// The same for a store with jobs that the leader may lack.
+    /// Like `Replace`, but the old store is kept for good, because it may have jobs that the leader lacks.
     #[error("the store is set aside and kept")]
     Rejoin,
     #[error("this store becomes that of a new cluster")]
     Force,
-    /// By `scheduler repair`.
+    /// `scheduler repair` has closed the store because of this fault, so it stays closed.
     #[error("the store is closed: {0}")]
     Closed(Fault),
     #[error("the store has failed: {0}")]
@@ -30,24 +33,24 @@ pub enum Restart {
 impl Restart {
     pub const VARIABLE: &str = "DAPRCP_SCHEDULER_RESTART";
 
-    /// What follows from a task that has failed, if its store is to blame.
+    /// The restart that should follow the failure of a task. `None` if the store has no fault, and so is not the cause.
     pub fn after(faults: &Faults) -> Option<Self> {
         faults.worst().map(Self::Failed)
     }
 
-    /// The fault for which the store stays closed.
+    /// The fault because of which the new process must keep the store closed, if any.
     pub fn fault(&self) -> Option<&Fault> {
         if let Self::Closed(fault) | Self::Failed(fault) = self { Some(fault) } else { None }
     }
 
-    /// Reads it as it is displayed.
+    /// Parses the text that `Display` produces. Any other text gives `Plain`.
     pub fn parse(text: &str) -> Self {
         let fault = text.split_once(": ").and_then(|(_, fault)| Fault::parse(fault));
         let closed = fault.into_iter().flat_map(|fault| [Self::Closed(fault.clone()), Self::Failed(fault)]);
         closed.chain([Self::Replace, Self::Rejoin, Self::Force]).find(|it| it.to_string() == text).unwrap_or_default()
     }
 
-    /// Returns only if that fails.
+    /// Replaces the process with a new instance that has the same arguments. Returns only if that fails.
     pub fn exec(&self) -> io::Error {
         tracing::info!(reason = %self, "starting again");
         runtime::logging::flush();

@@ -1,4 +1,4 @@
-//! Makes a new store of the readable jobs of a damaged one, which stays as it is.
+//! Builds a new store from the readable jobs of a damaged one. The damaged store's jobs and log are not modified.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -15,7 +15,8 @@ use crate::storage::replicated_state::ReplicatedState;
 use crate::storage::symlinks::links_to_folder;
 use crate::storage::volume::{Folder, Volume, has_only_a_checkpoint};
 
-/// What a salvage would find. Reads the whole store.
+/// Reads the whole store to estimate what a salvage could recover, so that the stores of several replicas can be
+/// compared. Also returns which earlier clusters the store's cluster has replaced.
 pub fn appraise(store: &Path) -> (Holdings, Lineage) {
     let (remains, links) = (Remains::read(store), links_to_folder(store));
     let table = links.as_ref().ok().and_then(|links| Folder::guess_checkpoint(&links.path().join(STORE_FILE)).ok()?);
@@ -24,8 +25,11 @@ pub fn appraise(store: &Path) -> (Holdings, Lineage) {
     (remains.holdings(saved, is_whole), remains.lineage)
 }
 
-/// Returns the report for the user. The new store is used from the next start on, and its cluster `replaces` these.
-/// Waits for the disk.
+/// Writes the readable jobs of `store` to a new store, which takes its place at the next start. Returns the report for
+/// the user. Blocks on the disk.
+///
+/// The new store begins a new cluster with the single member `me`. That cluster supersedes the old one, and those in
+/// `replaces`.
 pub fn salvage(store: &Path, me: &Member, replaces: &[ClusterId]) -> Result<Vec<String>, BoxError> {
     let new = files::salvaged(store);
     files::remove(&new)?;
@@ -52,12 +56,13 @@ pub struct Readable {
     pub state: ReplicatedState,
     /// What is lost, in lines for the user.
     pub report: Vec<String>,
-    /// That of the store, and those that it has replaced.
+    /// The id of the damaged store's cluster, and the ids of the clusters that it had replaced.
     clusters: Vec<ClusterId>,
 }
 
 impl Readable {
-    /// The jobs that do not fit into memory go to the empty `volume`.
+    /// Recovers the readable jobs of `store`. Those that do not fit into memory are written to `volume`, which must be
+    /// empty.
     pub fn of(store: &Path, volume: &Arc<dyn Volume>) -> Result<Self, BoxError> {
         let links = links_to_folder(store)?;
         let linked = links.path().join(STORE_FILE);

@@ -7,15 +7,16 @@ use tonic::{Request, Response, Status};
 
 pub struct Call {
     pub request: RepairRequest,
-    /// An error ends the command. Its last line is the reason.
+    /// Receives the answer. An error ends the command: its last line is the reason, and the lines before it are printed
+    /// as context.
     pub reply: oneshot::Sender<Result<RepairStep, String>>,
 }
 
-/// Trusts its callers.
+/// The gRPC service for `scheduler repair`. It does not authorize its callers.
 pub struct RepairService(mpsc::Sender<Call>);
 
 impl RepairService {
-    /// Returns the service, and its calls.
+    /// Returns the server, and the channel on which the repair task receives its calls.
     pub fn server() -> (RepairsServer<Self>, mpsc::Receiver<Call>) {
         let (calls, received) = mpsc::channel(1);
         (RepairsServer::new(Self(calls)), received)
@@ -26,7 +27,7 @@ impl RepairService {
 impl Repairs for RepairService {
     async fn repair(&self, request: Request<RepairRequest>) -> Result<Response<RepairStep>, Status> {
         let (reply, answer) = oneshot::channel();
-        // If the task has ended, so has the reply.
+        // If the task has ended, `reply` is dropped with the message, and the wait below fails.
         drop(self.0.send(Call { request: request.into_inner(), reply }).await);
         let step = answer.await.map_err(|_| Status::unavailable("the replica starts again"))?;
         step.map(Response::new).map_err(Status::failed_precondition)

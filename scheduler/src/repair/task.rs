@@ -1,7 +1,7 @@
-//! What a replica does about its damaged or closed store, by itself and for `scheduler repair`.
+//! The task that repairs or reopens a replica's faulty store, both automatically and on behalf of `scheduler repair`.
 //!
-//! A replica whose store still works keeps voting until it may be repaired: the others may be damaged too. The task
-//! ends with a [`Restart`].
+//! A replica whose store still works keeps voting until the leader allows the repair, because the other replicas may be
+//! damaged too. The task ends with a [`Restart`], which tells the next process what to do with the store.
 
 use std::time::Duration;
 
@@ -24,23 +24,27 @@ use crate::storage::limits::Limits;
 use crate::storage::paths::former_name;
 
 const INTERVAL: Duration = Duration::from_millis(500);
-/// Each attempt to hand over pauses all jobs for a moment.
+/// Minimum time between two attempts to transfer leadership, because each one pauses all jobs for a moment.
 const TRANSFER_PAUSE: Duration = Duration::from_secs(20);
-/// When a closed store is opened again: if its fault has passed, if the others may need it for their majority although
-/// it has not, and if a person who closed it has not gone on.
+/// Delay before a closed store is reopened when its fault may have passed, as with I/O errors or a volume that has room
+/// again.
 const REOPEN_SOON: Duration = Duration::from_secs(3);
+/// Delay before a closed store is reopened although its fault persists. The other replicas may need it for their
+/// quorum.
 const REOPEN_LATER: Duration = Duration::from_secs(20);
+/// Delay before a store that `scheduler repair` has closed is reopened, if the user does not continue the repair.
 const REOPEN_ABANDONED: Duration = Duration::from_mins(10);
-/// The limit for a last checkpoint. Without one, the log has its changes.
+/// Timeout of the final checkpoint before the store is closed. If it fails, the changes are still in the log.
 const CHECKPOINT: Duration = Duration::from_secs(2);
-/// For how long the command waits for an obstacle to go. After a pause this long, a call is of another command.
+/// How long `scheduler repair` waits for an obstacle to disappear. Also the idle time after which a call counts as a
+/// new run of the command.
 const OBSTACLE_TIMEOUT: Duration = Duration::from_secs(15);
 
 pub struct RepairTask {
     pub replica: Replica,
     pub store: Store,
     pub origin: Origin,
-    /// Why this process has started.
+    /// Why this process was restarted, if it was.
     pub restart: Restart,
     pub is_automatic: bool,
     pub hub: HubHandle,
@@ -51,10 +55,10 @@ pub struct RepairTask {
 
 /// What the task remembers between its steps.
 struct Memory {
-    /// The start of the process, or the last work on its store.
+    /// When the process started, or when the store was last examined. The delays for reopening count from here.
     touched: Instant,
     next_transfer: Instant,
-    /// The last reason that was logged.
+    /// The last logged reason why the store is not repaired yet, so that it is not logged repeatedly.
     obstacle: Option<String>,
     command: Option<Command>,
 }
@@ -64,11 +68,12 @@ struct Command {
     began: Instant,
     last_call: Instant,
     last_leader: Instant,
-    /// The last of each replica, which may be starting again just now.
+    /// The latest report of each replica. An earlier one may be kept for a replica that does not answer, because it may
+    /// just be restarting.
     reports: Vec<Report>,
 }
 
-/// What the command is told, and how the process goes on.
+/// The reply to `scheduler repair`, and the restart to perform afterwards, if any.
 type Answer = (Result<RepairStep, String>, Option<Restart>);
 
 impl RepairTask {
@@ -107,13 +112,13 @@ impl RepairTask {
                 biased;
                 Some(Call { request, reply }) = self.calls.recv() => {
                     let (step, restart) = self.answer(request, &mut memory).await?;
-                    // The command may have ended.
+                    // A send error only means that the command has ended.
                     drop(reply.send(step));
                     if let Some(restart) = restart {
                         return Ok(restart);
                     }
                 }
-                // The other replicas do not announce that they can spare this one.
+                // Poll, because the other replicas do not announce when they can spare this one.
                 () = self.replica.node.tick(INTERVAL) => {}
             }
         }
@@ -130,7 +135,8 @@ impl RepairTask {
         }
     }
 
-    /// What the replica does unasked.
+    /// The automatic part: tries to repair a damaged store, or to reopen a closed one. Returns the restart that this
+    /// needs, if any.
     async fn recover(&self, health: Health, memory: &mut Memory) -> Result<Option<Restart>, BoxError> {
         let (file, faults) = (self.limits.store().to_owned(), self.replica.faults.clone());
         if health.needs_repair() {
@@ -151,10 +157,10 @@ impl RepairTask {
 
     fn reopens_after(&self, health: Health) -> Option<Duration> {
         match (health, &self.restart) {
-            // Also an open store: its parts stay failed.
+            // This also applies to a store that is still open, because its components do not recover from an I/O error.
             (Health::Unavailable, _) => Some(REOPEN_SOON),
             _ if self.origin != Origin::StandIn => None,
-            // What the store frees when it opens may be all that it needs.
+            // Retry even if the volume is still full: opening the store frees some space, which may be enough.
             (Health::Full, _) => {
                 Some(if self.limits.space().room() == Room::Full { REOPEN_LATER } else { REOPEN_SOON })
             }
@@ -165,7 +171,8 @@ impl RepairTask {
         }
     }
 
-    /// Reads a closed store that was not repaired at once, so that the others can compare theirs.
+    /// If the store is closed and was not repaired at once, finds out how much of it is readable. The result goes into
+    /// this replica's reports, so that the stores of all replicas can be compared.
     async fn appraise(&self, memory: &mut Memory) -> Result<(), BoxError> {
         let is_due = memory.touched.elapsed() >= REOPEN_SOON || memory.command.is_some();
         if self.origin == Origin::StandIn
@@ -196,7 +203,7 @@ impl RepairTask {
         Err(obstacle.into())
     }
 
-    /// Hands over if this replica leads, and asks the leader to remove it.
+    /// Transfers leadership if this replica has it, and then asks the leader to remove this replica from the cluster.
     async fn retire(&self, memory: &mut Memory) -> Result<(), NotRetired> {
         if self.replica.leads() && Instant::now() >= memory.next_transfer {
             memory.next_transfer = Instant::now() + TRANSFER_PAUSE;
@@ -205,7 +212,8 @@ impl RepairTask {
         self.replica.node.retire().await
     }
 
-    /// How a replica goes on that has retired.
+    /// The restart for a replica that the leader has removed. A damaged store is merely set aside, and any other is
+    /// kept for good.
     fn leaving(&self) -> Restart {
         if matches!(self.replica.node.health(), Health::Damaged | Health::LostEntries) {
             Restart::Replace
@@ -274,7 +282,8 @@ impl RepairTask {
                 Err(refused) => hindered(refused.to_string()),
             },
             Step::Close => {
-                // What only memory still knows is written anew: the last changes, and the list of the tables.
+                // A checkpoint saves what only memory may still know: the latest changes, and the list of the store's
+                // table files.
                 drop(timeout(CHECKPOINT, self.replica.node.checkpoint()).await);
                 (Ok(say("the store is closed".into())), self.replica.faults.worst().map(Restart::Closed))
             }
@@ -321,7 +330,7 @@ impl Command {
         reports.into_iter().chain(lines).collect()
     }
 
-    /// Those that a new cluster replaces.
+    /// The ids of the clusters that a new cluster must supersede.
     fn clusters(&self) -> Vec<ClusterId> {
         let known: Vec<_> = self.reports.iter().filter_map(|report| report.cluster).collect();
         let may_return = self.reports.iter().any(|report| report.role == Role::Silent);

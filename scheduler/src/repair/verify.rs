@@ -1,5 +1,5 @@
-//! Reads all files of the store again and again, slowly. Otherwise damage would be found only when it is too late:
-//! when this replica is the last one with the jobs.
+//! Scrubs the store: a background task that slowly and repeatedly verifies the Raft log and the files of the jobs.
+//! Otherwise damage might be found only when it is too late, because this replica has the last copy of the jobs.
 
 use std::time::{Duration, Instant};
 
@@ -9,12 +9,13 @@ use runtime::{BoxError, CancellationToken};
 use crate::replica::Replica;
 
 const BYTES_PER_SECOND: u32 = 8 << 20;
-/// The pause after a pass is so many times as long as the pass, within limits.
+/// The pause after a pass is this many times the duration of the pass, clamped to `SHORTEST_PAUSE` and `LONGEST_PAUSE`.
 const PAUSE_FACTOR: u32 = 20;
 const SHORTEST_PAUSE: Duration = Duration::from_secs(30);
 const LONGEST_PAUSE: Duration = Duration::from_hours(1);
 
-/// Notes damage in the faults of the replica. Blocks. `read` gets each size, and returns whether to go on.
+/// Verifies the log and the jobs once, and records any damage in the replica's faults. Blocks. `read` is called with
+/// the size of each chunk that was read, and returns whether to continue.
 pub fn pass(replica: &Replica, store: &Store, read: &mut dyn FnMut(usize) -> bool) {
     store.verify_log(read);
     replica.volume.verify(read);
@@ -29,7 +30,7 @@ pub async fn run(replica: Replica, store: Store, stop: CancellationToken) -> Res
                 !stop.is_cancelled()
             };
             replica.compute(move || pass(&own, &store, &mut pace)).await?;
-            // A bit that flips announces nothing.
+            // Poll, because nothing announces a flipped bit.
             tokio::time::sleep((began.elapsed() * PAUSE_FACTOR).clamp(SHORTEST_PAUSE, LONGEST_PAUSE)).await;
         }
         std::future::pending().await

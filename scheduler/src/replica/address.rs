@@ -5,12 +5,13 @@ use std::{fs, io};
 
 use runtime::admin::host_port;
 
-/// Addresses for documentation. Connecting a UDP socket to one sends nothing, but selects the source address.
+/// Remote addresses from the ranges reserved for documentation. Connecting a UDP socket to one sends nothing, but makes
+/// the kernel choose the source address of the default route.
 const ELSEWHERE: [&str; 2] = ["192.0.2.1:80", "[2001:db8::1]:80"];
 const NO_ADDRESS: &str = "this host has no address for sidecars besides loopback: set \
     --override-broadcast-host-port=HOST:PORT, or --listen-address=localhost if they run on this host";
 
-/// Settings for the address.
+/// The settings that determine which address this replica announces to sidecars.
 #[derive(Clone, Debug, Default)]
 pub struct Broadcast {
     /// `--override-broadcast-host-port`, used unchanged.
@@ -43,7 +44,7 @@ fn own_ip() -> io::Result<IpAddr> {
     routed.or_else(|| best_local(&table("fib_trie"), &table("if_inet6"))).ok_or_else(|| io::Error::other(NO_ADDRESS))
 }
 
-/// Chooses among the addresses in Linux's `/proc/net/fib_trie` and `/proc/net/if_inet6`.
+/// Picks the best local address by `rank`, given the contents of Linux's `/proc/net/fib_trie` and `/proc/net/if_inet6`.
 fn best_local(fib_trie: &str, if_inet6: &str) -> Option<IpAddr> {
     let (mut all, mut leaf) = (Vec::new(), None);
     for line in fib_trie.lines().map(str::trim) {
@@ -58,7 +59,8 @@ fn best_local(fib_trie: &str, if_inet6: &str) -> Option<IpAddr> {
     all.into_iter().filter_map(|ip| Some((rank(ip)?, ip))).min().map(|(_, ip)| ip)
 }
 
-/// Upstream's order of preference; `None` for an address that another host cannot dial.
+/// Ranks an address in upstream's order of preference, where lower is better. `None` for an address that another host
+/// cannot dial.
 fn rank(ip: IpAddr) -> Option<u8> {
     match ip {
         _ if ip.is_loopback() => None,

@@ -1,4 +1,4 @@
-//! Reads the clocks for the core.
+//! Reads the wall clock and the process uptime, which the I/O-free core gets as inputs. Simulations can replace both.
 
 use std::cell::Cell;
 use std::sync::{Arc, LazyLock};
@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 
 use crate::core::{ClockNews, MAX_CLOCK_SKEW, Now, Timekeeper};
 
-/// The first reading counts as the start of the process.
+/// The origin of the uptime. It is set at the first reading, which counts as the start of the process.
 static START: LazyLock<Instant> = LazyLock::new(Instant::now);
 
 thread_local! {
@@ -17,7 +17,8 @@ thread_local! {
     static SIMULATION: Cell<Option<(Timestamp, tokio::time::Instant)>> = const { Cell::new(None) };
 }
 
-/// From now on the clocks of this thread follow tokio's time, which a simulation pauses. It is `epoch` now.
+/// Makes the clocks of this thread follow tokio's time, which a simulation pauses and advances. The wall clock starts
+/// at `epoch`.
 pub fn simulate_clock(epoch: Timestamp) {
     SIMULATION.set(Some((epoch, tokio::time::Instant::now())));
 }
@@ -40,7 +41,8 @@ pub fn now() -> Timestamp {
     i128::try_from(since.as_nanos()).ok().and_then(|nanos| Timestamp::from_nanosecond(nanos).ok()).unwrap_or_default()
 }
 
-/// The time of one replica for its jobs; see [`Timekeeper`]. Clones share it.
+/// The clock by which a replica schedules jobs. It is the wall clock, unless [`Timekeeper`] distrusts that. Clones
+/// share the state.
 #[derive(Clone, Debug)]
 pub struct Clock(Arc<Mutex<Keeping>>);
 
@@ -49,7 +51,8 @@ struct Keeping {
     keeper: Timekeeper,
     /// How far a simulation has set the wall clock of this replica ahead.
     shift: SignedDuration,
-    /// The latest time that jobs may have been planned from, if the time has gone back since.
+    /// The latest time that this clock has shown, and from which jobs may have been planned. It reveals when the time
+    /// goes back.
     latest: Timestamp,
 }
 
@@ -78,12 +81,12 @@ impl Clock {
         now
     }
 
-    /// The wall clock, whatever is thought of it.
+    /// The raw wall clock, even if it is currently distrusted.
     pub fn wall(&self) -> Timestamp {
         self.0.lock().wall().clock
     }
 
-    /// For simulations.
+    /// Sets this replica's wall clock ahead by `ahead`. Only simulations use this.
     pub fn shift(&self, ahead: SignedDuration) {
         self.0.lock().shift = ahead;
     }
@@ -98,13 +101,15 @@ impl Clock {
         self.wall().duration_since(used)
     }
 
-    /// Jobs may have been planned at this time.
+    /// Records that the clock has shown `time` before, so that jobs may have been planned from it. If it lies in the
+    /// future, `take_setback` reports it.
     pub fn has_shown(&self, time: Timestamp) {
         let mut keeping = self.0.lock();
         keeping.latest = keeping.latest.max(time);
     }
 
-    /// If the time has jumped back since the last call, returns from where.
+    /// If the time has gone back by more than `MAX_CLOCK_SKEW`, returns the latest time that was shown before. Each
+    /// setback is returned once.
     pub fn take_setback(&self) -> Option<Timestamp> {
         let (now, mut keeping) = (self.read().clock, self.0.lock());
         (keeping.latest.duration_since(now) > MAX_CLOCK_SKEW).then(|| std::mem::replace(&mut keeping.latest, now))

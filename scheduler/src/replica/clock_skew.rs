@@ -1,5 +1,5 @@
-//! What the leader does about wrong clocks: hands over if its own is outvoted, and brings jobs back that were planned
-//! while the time was ahead.
+//! The leader's response to wrong clocks. It transfers leadership if the other replicas outvote its own clock. After
+//! the time has gone back, it reschedules the jobs that were planned while the time was ahead.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -16,14 +16,15 @@ use crate::job_store::JobStore;
 use crate::replica::Replica;
 
 const INTERVAL: Duration = Duration::from_secs(1);
-/// Each attempt to hand over pauses all jobs for a moment.
+/// Minimum time between two attempts to transfer leadership, because each one pauses all jobs for a moment.
 const TRANSFER_PAUSE: Duration = Duration::from_mins(1);
-/// Jobs that are looked at in one step.
+/// Maximum number of jobs that one batch of rescheduling examines.
 const AT_ONCE: usize = 1000;
-/// Bytes of jobs that are changed in one step.
+/// Size in bytes of the changed jobs after which a batch of rescheduling is closed.
 const SIZE_AT_ONCE: usize = 1 << 20;
 
-/// When the log of a store was last written, by the clock of that time.
+/// The latest modification time of the store's main file and log files. It shows how far the clock had advanced before
+/// a restart.
 pub fn last_write(store: &Path) -> Option<Timestamp> {
     let files = std::fs::read_dir(Store::log_folder(store)).into_iter().flatten().flatten().map(|file| file.path());
     let times = files.chain([store.to_owned()]).filter_map(|file| file.metadata().ok()?.modified().ok());
@@ -34,7 +35,7 @@ pub async fn run(replica: Replica, jobs: JobStore, stop: CancellationToken) -> R
     let work = async {
         let mut next_transfer = Instant::now();
         loop {
-            // No clock announces that it was set.
+            // Poll, because nothing announces that a clock was set.
             tokio::time::sleep(INTERVAL).await;
             replica.clock.read();
             if !jobs.leads() {
@@ -49,7 +50,7 @@ pub async fn run(replica: Replica, jobs: JobStore, stop: CancellationToken) -> R
                 match rewind(&jobs).await {
                     Ok(0) => {}
                     Ok(jobs) => tracing::warn!(jobs, %from, "the time has gone back: jobs are planned again"),
-                    // It is tried again if this replica leads.
+                    // Put the setback back, so that the next round tries again if this replica leads.
                     Err(_) => replica.clock.has_shown(from),
                 }
             }
@@ -58,7 +59,7 @@ pub async fn run(replica: Replica, jobs: JobStore, stop: CancellationToken) -> R
     stop.run_until_cancelled(work).await.unwrap_or(Ok(()))
 }
 
-/// Returns the number of jobs that had been planned too late.
+/// Reschedules all jobs whose due times were computed while the clock was ahead. Returns their number.
 async fn rewind(jobs: &JobStore) -> Result<usize, Refusal> {
     let (mut next, mut count) = (Some(Arc::default()), 0);
     while let Some(from) = next {
@@ -73,7 +74,8 @@ async fn rewind(jobs: &JobStore) -> Result<usize, Refusal> {
     Ok(count)
 }
 
-/// The records for some jobs from the key `from` on, and the key after them.
+/// Examines one batch of jobs, starting at the key `from`. Returns the records that reschedule them, and the key at
+/// which the next batch starts, if there is one.
 fn rewound(jobs: &JobView, from: &Arc<str>, now: Timestamp) -> (Vec<JobRecord>, Option<Arc<str>>) {
     let (mut records, mut size) = (Vec::new(), 0);
     for (number, job) in jobs.list_from(&Selection::default(), from).enumerate() {

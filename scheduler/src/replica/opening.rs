@@ -1,5 +1,7 @@
-//! Opens the store and starts this replica's member of the cluster. If the store cannot be used, a
-//! stand-in without jobs starts instead: it answers probes and `scheduler repair`, and is never ready.
+//! Opens the store, and starts this replica's Raft node.
+//!
+//! If the store cannot be used, a *stand-in* starts instead: a node without jobs that answers probes and
+//! `scheduler repair`, and is never ready.
 
 use std::io;
 use std::path::Path;

@@ -1,7 +1,8 @@
-//! `/readyz`: whether there is a leader with a majority, and it has all jobs.
+//! Serves `/readyz`, which answers 200 if there is a leader with a quorum and the takeover of upstream's jobs has
+//! ended. Its JSON body describes the replica's state.
 //!
-//! `/healthz` only shows that the process runs. The readiness probe of the pod is `/healthz?member`, which is also 200
-//! if there is no leader: Kubernetes would otherwise not continue the update of the StatefulSet.
+//! `/healthz` only shows that the process runs. The pod's readiness probe is `/healthz?member`, which also answers 200
+//! if there is no leader. Otherwise Kubernetes would not continue a rolling update of the StatefulSet.
 
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -20,7 +21,7 @@ struct Readiness {
     status: raft::Status,
     /// Whether the jobs of upstream's scheduler were taken over, if there were any.
     complete: bool,
-    /// Number of those that could not be used.
+    /// Number of upstream's jobs that the takeover left out as unusable.
     omitted: u64,
     /// Format of the store.
     format: u32,
@@ -28,7 +29,7 @@ struct Readiness {
     /// Why the store of this replica needs a repair.
     damage: Option<String>,
     room: Room,
-    /// Whether this replica stays out of elections, because it dropped the end of its log.
+    /// Whether this replica stays out of elections, because it dropped an incomplete write at the end of its log.
     abstains: bool,
 }
 

@@ -1,7 +1,9 @@
-//! Tells from the StatefulSet which replicas are wanted, and lets those that leave for good stop first.
+//! Handles scaling down. It reads the desired number of replicas from the StatefulSet, and orders the shutdown so that
+//! the *surplus* replicas, which will not return, leave the Raft cluster first.
 //!
-//! Kubernetes stops all pods of a StatefulSet at once if only one remains and its template changes, too. If that one
-//! stopped first, its log would count the votes of the others forever, and no job would be delivered again.
+//! Kubernetes stops all pods at once if a StatefulSet is scaled to one replica while its template changes. If the
+//! remaining replica stopped first, its log would list the others as voters forever. It could never reach a quorum, and
+//! no job would be delivered again.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,15 +16,17 @@ use runtime::BoxError;
 use runtime::args::KubeArgs;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-/// How long a stopping replica waits for the API server, and for others that leave for good. Those need up to 12 s, and
-/// their leader as long again. The chart lets Kubernetes end the process after 60 s.
+/// How long a stopping replica waits for the API server and for the surplus replicas. Surplus followers need up to 12 s
+/// to leave, and a surplus leader as long again. The chart lets Kubernetes kill the process after 60 s.
 pub const OTHERS_LEAVE_TIMEOUT: Duration = Duration::from_secs(40);
-/// Time limit for one answer of the API server. A replica that leaves waits as long for its leader.
+/// Timeout of one request to the API server. A replica that leaves the cluster waits equally long for its leader.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(8);
 /// Pause before the API server or Raft is asked again.
 const RETRY: Duration = Duration::from_millis(500);
 
-/// Voters are removed only if fewer replicas are wanted: an acknowledged job must survive the loss of any disk.
+/// Returns the policy for removing Raft voters. In Kubernetes, a voter is removed only if the StatefulSet no longer
+/// wants its pod, because an acknowledged job must survive the loss of any disk. Elsewhere, it is removed once it is
+/// missing from the configured members.
 pub fn shrinking(kube: Option<&KubeArgs>, pod: &str) -> Shrinking {
     match kube.zip(split(pod)) {
         Some((kube, (set, _))) => Shrinking::WhenUnwanted(Arc::new(Pods { kube: kube.clone(), set: set.to_owned() })),
@@ -47,8 +51,10 @@ impl Roster for Pods {
     }
 }
 
-/// Call this before `node` stops. Waits for the API server, without which no leader takes a vote away, and then for the
-/// replicas that must stop first. Returns at the latest after [`OTHERS_LEAVE_TIMEOUT`].
+/// Delays the shutdown until the replicas that must leave first have left. Call this before `node` stops.
+///
+/// It first waits for the API server, without whose answer no leader removes a voter. Returns after
+/// [`OTHERS_LEAVE_TIMEOUT`] at the latest.
 pub async fn let_others_leave(kube: &KubeArgs, node: &Node) {
     let Some((set, _)) = split(&node.member().name).filter(|_| node.status().voters > 1) else { return };
     let began = Instant::now();
@@ -57,14 +63,19 @@ pub async fn let_others_leave(kube: &KubeArgs, node: &Node) {
     }
 }
 
-/// The surplus followers stop first, and then the leader. The others wait until the `remaining` replicas are a majority.
+/// Waits until this replica may stop, for at most `limit`. `remaining` is the number of replicas that the StatefulSet
+/// keeps.
+///
+/// Surplus followers stop first, and then the leader. A replica that is not surplus also waits until the remaining
+/// replicas are a majority of the voters.
 pub async fn wait_for_turn(node: &Node, remaining: usize, limit: Duration) {
     if remaining == 0 {
         return;
     }
     let (name, began) = (&node.member().name, Instant::now());
     let must_stay = |now: Status| removes_others(name, now.leader.as_deref(), now.voters, remaining);
-    // A follower may have failed. The other half of the time is then left for the next leader to remove it.
+    // Wait for only half of the time, because a follower may have failed. The other half is left for the next leader to
+    // remove it.
     while must_stay(node.status()) && began.elapsed() < limit / 2 {
         sleep(RETRY).await;
     }
@@ -73,26 +84,29 @@ pub async fn wait_for_turn(node: &Node, remaining: usize, limit: Duration) {
     }
 }
 
-/// Whether surplus followers still need this replica as their leader, which tells sidecars to leave them.
+/// Whether this replica must keep running because surplus followers have yet to leave, and it is the leader or no
+/// leader is known. The leader removes them, and tells sidecars to disconnect from them.
 ///
-/// After a handover they could also commit entries without a remaining replica. That one would then win no election,
-/// and those that stop stand for none.
+/// After a leadership transfer, the surplus replicas could also commit entries that a remaining replica lacks. That
+/// replica could then win no election, and terminating replicas start none.
 fn removes_others(name: &str, leader: Option<&str>, voters: usize, remaining: usize) -> bool {
     leader.is_none_or(|leader| leader == name) && voters > remaining + usize::from(is_surplus(name, remaining))
 }
 
-/// The StatefulSet of a pod, and its ordinal.
+/// Splits a pod name such as `dapr-scheduler-server-2` into the name of its StatefulSet and its ordinal.
 fn split(pod: &str) -> Option<(&str, usize)> {
     let (set, ordinal) = pod.rsplit_once('-')?;
     Some((set, ordinal.parse().ok()?))
 }
 
-/// A StatefulSet without replicas is only paused: all of them return with their volumes.
+/// Whether `pod` leaves for good when its StatefulSet has this many `replicas`. Scaling to zero only pauses the
+/// cluster: all pods return later with their volumes.
 fn is_surplus(pod: &str, replicas: usize) -> bool {
     replicas > 0 && split(pod).is_some_and(|(_, ordinal)| ordinal >= replicas)
 }
 
-/// How many replicas a StatefulSet keeps; `None` if the API server does not say it in time.
+/// Returns the desired number of replicas of the StatefulSet `set`. `None` if the API server refuses, or does not
+/// answer within `limit`.
 async fn ask(kube: &KubeArgs, set: &str, limit: Duration) -> Option<usize> {
     let answer = async {
         let client = runtime::kube_client_without_retries(kube, "scheduler").await?;
@@ -102,7 +116,8 @@ async fn ask(kube: &KubeArgs, set: &str, limit: Duration) -> Option<usize> {
     answer.inspect_err(|error| tracing::warn!(%error, "cannot read how many replicas remain")).ok()
 }
 
-/// Asks until the API server answers or refuses. It is busiest during an upgrade.
+/// Reads the scale of a StatefulSet, and retries until the API server answers or refuses for good. Retries matter
+/// because the API server is busiest during an upgrade.
 async fn replicas(client: Client, set: &str) -> Result<usize, kube::Error> {
     let sets = Api::<StatefulSet>::default_namespaced(client);
     let scale = loop {
@@ -116,7 +131,7 @@ async fn replicas(client: Client, set: &str) -> Result<usize, kube::Error> {
         }
         sleep(RETRY).await;
     };
-    // The API server omits a 0.
+    // The API server omits the field if it is 0.
     let replicas = scale.spec.and_then(|spec| spec.replicas).unwrap_or_default();
     Ok(usize::try_from(replicas).unwrap_or_default())
 }

@@ -1,4 +1,4 @@
-//! The steps of a replica that stops in order.
+//! The graceful shutdown of a replica: it drains its deliveries, transfers leadership, and disconnects its sidecars.
 
 use std::time::Duration;
 
@@ -10,22 +10,24 @@ use crate::hub::HubHandle;
 
 /// How long a stopping replica waits for the results of its deliveries.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(4);
-/// How long it waits until sidecars have left it. There may be no leader, or one of a release that keeps it listed.
+/// How long a stopping replica waits to be removed from the list of replicas, and for its sidecars to disconnect. That
+/// may never happen: there may be no leader, or one of an earlier release that keeps it listed.
 const WITHDRAWAL_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long it waits until the next leader knows that its streams have ended. There may be no leader.
+/// How long a stopping replica waits for the leader to confirm that its streams are closed. There may be no leader.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// What becomes of the address for sidecars when the process has ended.
+/// What happens to this replica's address for sidecars after the process has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AddressFate {
-    /// It refuses connections until the replica returns. A quick restart then changes no list, and so cancels no jobs
-    /// on other replicas.
+    /// The address refuses connections until the replica returns. The replica stays in the list of replicas, so a quick
+    /// restart cancels no jobs on other replicas.
     Stays,
-    /// It goes silent, like that of a deleted pod. A sidecar that still has it waits 20 s for a connection.
+    /// The address stops answering, like the IP of a deleted pod. A sidecar that still dials it waits 20 s, so the
+    /// replica first has itself removed from the list.
     Vanishes,
 }
 
-/// Hands all work over to other replicas. The tasks of this one must still run.
+/// Hands all work over to the other replicas. Call it while this replica's tasks are still running.
 pub async fn leave(node: &Node, hub: &HubHandle, placement: Option<&Placement>, address: AddressFate) {
     if timeout(DRAIN_TIMEOUT, hub.drain()).await.is_err() {
         tracing::info!("some jobs have no result yet, other replicas will deliver them again");
@@ -34,8 +36,8 @@ pub async fn leave(node: &Node, hub: &HubHandle, placement: Option<&Placement>, 
         placement.leave().await;
     }
     node.transfer_leadership().await;
-    // After the drain, because a new list cancels running jobs. After the handover, because a next leader of an earlier
-    // release would list this replica again.
+    // Withdraw after the drain, because a new list makes sidecars cancel their running jobs. Withdraw after the
+    // leadership transfer, because a new leader of an earlier release would list this replica again.
     if address == AddressFate::Vanishes && timeout(WITHDRAWAL_TIMEOUT, hub.withdraw()).await.is_err() {
         tracing::info!("stopping although some sidecars may still call this replica");
     }

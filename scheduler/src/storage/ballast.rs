@@ -1,4 +1,5 @@
-//! A file that only takes space. It is removed when the volume fills up, so that jobs can still be deleted.
+//! The *ballast*: a file beside the store that only reserves disk space. It is removed when the volume fills up, so
+//! that there is still room to record the deletion of jobs.
 
 use std::fs::{self, File};
 use std::io;
@@ -6,12 +7,12 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::{FallocateFlags, fallocate, statfs};
 
-/// Its size is this fraction of the volume, up to a limit.
+/// The ballast's size is that of the volume divided by this number, but at most `MOST` bytes.
 const SHARE: u64 = 32;
 const MOST: u64 = 16 << 20;
-/// It is created if so many times its size is free.
+/// The ballast is created only if more than this many times its size is free.
 const PLENTY: u64 = 8;
-/// Files there take memory.
+/// The `statfs` magic number of tmpfs. No ballast is created there, because it would take memory.
 const TMPFS: u32 = 0x0102_1994;
 
 pub fn path(store: &Path) -> PathBuf {
@@ -19,17 +20,18 @@ pub fn path(store: &Path) -> PathBuf {
 }
 
 pub fn release(store: &Path) {
-    // It may not exist.
+    // The error is ignored, because the file may not exist.
     drop(fs::remove_file(path(store)));
 }
 
-/// Creates or removes the file beside `store`, as the `free` bytes of its `volume` demand.
+/// Removes the ballast of `store` if less than its size is free, and creates it if plenty is. `volume` and `free` are
+/// the total and the free bytes of the volume.
 pub fn adjust(store: &Path, volume: u64, free: u64) {
     let (size, exists) = (MOST.min(volume / SHARE), path(store).exists());
     let is_memory = || statfs(store).is_ok_and(|disk| u32::try_from(disk.f_type) == Ok(TMPFS));
     let create = || -> io::Result<()> {
         let file = File::create(path(store))?;
-        // Some file systems cannot do that, and keep the empty file.
+        // Some file systems do not support `fallocate`. They are left with the empty file.
         Ok(fallocate(file, FallocateFlags::empty(), 0, size)?)
     };
     if exists && free < size {

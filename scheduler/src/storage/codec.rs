@@ -1,4 +1,5 @@
-//! Encodes and decodes the entries of the log, and snapshots in format 1.
+//! Encodes and decodes the entries of the Raft log, and the snapshots of store format 1, which hold all jobs in one
+//! blob.
 
 use prost::Message as _;
 use proto::jobs::v1 as encoded;
@@ -19,7 +20,8 @@ pub struct ProposalId {
 }
 
 impl ProposalId {
-    /// Marks all entries with jobs of upstream's scheduler. The term of a leader is at least 1.
+    /// The id of all entries that import the jobs of upstream's scheduler. It cannot collide with a normal proposal,
+    /// because a leader's term is at least 1.
     pub const TAKEOVER: Self = Self { term: 0, number: 0 };
 }
 
@@ -28,22 +30,23 @@ impl ProposalId {
 pub struct Entry {
     pub proposal: ProposalId,
     pub records: Vec<JobRecord>,
-    /// Whether all jobs of upstream's scheduler are in this entry and those before.
+    /// Whether this entry ends the takeover, so that the log now has all jobs of upstream's scheduler.
     pub is_complete: bool,
-    /// With `is_complete`: the number of those that could not be used.
+    /// If `is_complete` is set: the number of upstream's jobs that were left out as unusable.
     pub omitted: u64,
-    /// The format of the cluster from this entry on; 0 if it stays.
+    /// The store format that the cluster uses from this entry on, or 0 if the entry does not change it.
     pub format: u32,
     /// A record of actor placement; empty in all other entries.
     pub placement: Vec<u8>,
 }
 
-/// The beginning of an entry. Encoded records must follow.
+/// Encodes the header of an entry. Append the results of `write_record` to complete it.
 pub fn begin_entry(ProposalId { term, number }: ProposalId) -> Vec<u8> {
     encoded::Batch { term, number, ..encoded::Batch::default() }.encode_to_vec()
 }
 
-/// An entry after which the log has all jobs of upstream's scheduler.
+/// Encodes the entry that ends the takeover of upstream's jobs. `omitted` is the number of jobs that were left out as
+/// unusable.
 pub fn takeover_end(omitted: u64) -> Vec<u8> {
     encoded::Batch { complete: true, omitted, ..encoded::Batch::default() }.encode_to_vec()
 }

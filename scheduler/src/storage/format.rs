@@ -1,5 +1,7 @@
-//! Raises the format of the cluster. Earlier releases cannot read the store afterwards, so a cluster that was upgraded
-//! keeps its format until the newest is asked for or needed, or all replicas have been able to read it for a day.
+//! Raises the cluster's store format to the newest one.
+//!
+//! Earlier releases cannot read the store afterwards, which rules out a rollback. So an upgraded cluster keeps its
+//! format until the newest is requested or needed, or until all replicas have supported it for a day.
 
 use std::time::Duration;
 
@@ -12,9 +14,10 @@ use crate::replica::{Replica, clock};
 use crate::storage::codec;
 use crate::storage::replicated_state::ReplicatedState;
 
-/// Interval at which the other replicas are asked for their formats.
+/// Interval at which the other replicas are asked which formats they can read.
 const SURVEY_INTERVAL: Duration = Duration::from_mins(1);
-/// Interval of attempts once the newest format is wanted. Actors wait for it.
+/// Interval between attempts to raise the format once that is wanted. It is short because actor placement cannot start
+/// before.
 const INTERVAL: Duration = Duration::from_millis(500);
 const NEWEST: u32 = ReplicatedState::NEWEST_FORMAT;
 
@@ -43,7 +46,7 @@ pub async fn run(replica: Replica, stop: CancellationToken) -> Result<(), BoxErr
                     replica.want_newest_format();
                 }
             }
-            // Nothing announces that a replica was upgraded.
+            // Poll, because nothing announces that a replica was upgraded.
             replica.node.tick(INTERVAL).await;
         }
     };

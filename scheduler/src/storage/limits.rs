@@ -1,4 +1,4 @@
-//! The size limits of jobs on this replica: those of its flags, of the volumes, and of its memory.
+//! Derives the size limits for jobs from this replica's flags, its memory limit, and the volumes of all replicas.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -19,32 +19,36 @@ use crate::storage::ballast;
 use crate::storage::paths::folder_of;
 use crate::storage::replicated_state::FORMAT_2;
 
-/// Bytes of the volume for each byte of jobs. They are there twice while a snapshot arrives or their files are merged.
-/// The rest is for the reserve, for deleted jobs, and for the log.
+/// Bytes of volume needed per byte of jobs. The jobs are on disk twice while a snapshot arrives or their files are
+/// merged. The last third is for the reserve above the quota, for deleted jobs, and for the Raft log.
 const ON_DISK: u64 = 3;
-/// The same in format 1, whose file has two snapshots at times, each with up to twice its size.
+/// Bytes of volume needed per byte of jobs in store format 1. Its file sometimes holds two snapshots, and each may take
+/// twice its size.
 const ON_DISK_IN_FORMAT_1: u64 = 8;
-/// Bytes of memory for each byte of jobs that are in memory at once.
+/// Bytes of the container's memory limit needed per byte of jobs that are loaded at once, as for a list.
 const IN_MEMORY: u64 = 4;
-/// Largest size of jobs in one message. Even if encoding lengthens them, they fit into a snapshot of format 1.
+/// Upper bound in bytes on the jobs that are loaded at once. It leaves room for encoding overhead, so that they still
+/// fit into a snapshot of format 1.
 const MAX_IN_MEMORY: usize = MAX_SNAPSHOT / 8 * 7;
-/// The log that is kept for replicas that are behind, and how much of the volume it may take while one catches up.
+/// Bytes of Raft log that are kept after a checkpoint, for replicas that are slightly behind.
 const LOG_KEPT: u64 = 64 << 20;
+/// While a replica catches up, the log may grow to the usable space divided by this number.
 const LOG_SHARE: u64 = 10;
-/// Each entry of the log also takes some memory.
+/// Upper bound in bytes on the log, however large the volume is, because each entry also takes some memory.
 const MAX_LOG: u64 = 1 << 30;
-/// For how long the volume of a follower counts after its last report.
+/// How long a follower's last report of its volume is taken into account.
 const REPORT_HOLDS: Duration = Duration::from_secs(10);
 
-/// Clones share what is known of the volumes.
+/// The current size limits. Clones share the measurements of the volumes.
 #[derive(Clone, Debug)]
 pub struct Limits {
-    /// Of a single job.
+    /// Size limit of a single job, in bytes.
     pub job: usize,
-    /// Of jobs that are in memory at once: in a list, or a snapshot of format 1.
+    /// Limit in bytes on the jobs that are loaded into memory at once: for a list, or for a snapshot of format 1.
     pub in_memory: usize,
+    /// The quotas as the flags set them, before the size of the volumes is considered.
     flags: Quotas,
-    /// File of the store, which may not exist yet.
+    /// The path of the store's main file, which may not exist yet.
     store: PathBuf,
     space: Arc<Mutex<Space>>,
     /// On the leader: the last report of each follower.
@@ -62,7 +66,7 @@ fn size(bytes: u64) -> usize {
     bytes.try_into().unwrap_or(usize::MAX)
 }
 
-/// Size of the jobs that fit into the memory of the container.
+/// Bytes of jobs that can be loaded at once under the container's memory limit.
 fn memory() -> usize {
     size(resources::memory_limit().unwrap_or(u64::MAX) / IN_MEMORY)
 }
@@ -80,18 +84,18 @@ impl Limits {
         &self.store
     }
 
-    /// The volume of this replica at the last look.
+    /// The latest measurement of this replica's volume.
     pub fn space(&self) -> Space {
         *self.space.lock()
     }
 
-    /// For a simulated disk, which has no path.
+    /// Sets the measurement directly, for a simulated disk that has no path to measure.
     pub fn set_space(&self, space: Space) {
         *self.space.lock() = space;
     }
 
-    /// Looks at the volume again, which may have grown or have other users. Waits for the disk. `rewrite`: see
-    /// [`Space::rewrite`].
+    /// Measures the volume, which may have been enlarged or have other users, and adjusts the reserve file. Blocks on
+    /// the disk. For `rewrite`, see [`Space::rewrite`].
     pub fn measure(&self, rewrite: u64) {
         let Some(disk) = self.store.ancestors().skip(1).find_map(|folder| rustix::fs::statvfs(folder).ok()) else {
             return;
@@ -104,7 +108,7 @@ impl Limits {
         self.set_space(Space { volume, free, usable, rewrite });
     }
 
-    /// A follower has described its volume.
+    /// Records a follower's report of its volume: the bytes that its store can use in total, and how much room is left.
     pub fn reported(&self, follower: u64, usable: u64, room: Room) {
         let mut followers = self.followers.lock();
         followers.retain(|_, report| report.at.elapsed() < REPORT_HOLDS);
@@ -118,7 +122,8 @@ impl Limits {
         recent.fold((own.usable, own.room()), |(usable, room), other| (usable.min(other.usable), room.max(other.room)))
     }
 
-    /// Size of the jobs for which all volumes are large enough.
+    /// Maximum bytes of jobs that the smallest volume can hold in the given store format. In format 1, memory limits
+    /// this too.
     pub fn capacity(&self, format: u32) -> usize {
         let (space, _) = self.worst();
         if format >= FORMAT_2 { size(space / ON_DISK) } else { size(space / ON_DISK_IN_FORMAT_1).min(self.in_memory) }
@@ -128,7 +133,8 @@ impl Limits {
         Quotas { total: self.flags.total.min(self.capacity(format)), room: self.worst().1, ..self.flags }
     }
 
-    /// Size limit of the jobs of upstream's scheduler, all of which are read into memory.
+    /// Maximum bytes of jobs that can be taken over from upstream's scheduler. Memory limits this too, because they are
+    /// all loaded at once.
     pub fn takeover(&self) -> usize {
         self.capacity(FORMAT_2).min(memory())
     }
@@ -143,7 +149,7 @@ impl Limits {
     }
 }
 
-/// Bytes that a file or folder takes. What disappears meanwhile takes none.
+/// Disk usage of a file or folder, in bytes. Files that disappear during the scan count as zero.
 fn used(path: &Path) -> u64 {
     let inside = fs::read_dir(path).into_iter().flatten().flatten().map(|entry| used(&entry.path()));
     fs::metadata(path).map_or(0, |file| 512 * file.blocks()) + inside.sum::<u64>()

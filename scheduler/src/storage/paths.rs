@@ -3,17 +3,19 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// The file of the store, in the data folder. From format 2 on, jobs and log are in a folder beside it.
+/// The name of the store's main file in the data folder. From format 2 on, the jobs and the Raft log are in a folder
+/// beside it.
 pub const STORE_FILE: &str = "jobs.redb";
-/// The folder in which upstream's scheduler left its jobs, beside that file.
+/// The folder in which upstream's scheduler left its jobs, beside `STORE_FILE`.
 pub(crate) const UPSTREAM_FOLDER: &str = "dapr-0.1";
 
-/// The folder that belongs to the file of a store. The log of format 2 is in it, too.
+/// The folder beside the store's main file, such as `jobs.redb.d`. In format 2 it holds the jobs and the Raft log.
 pub fn folder_of(store: &Path) -> PathBuf {
     store.with_added_extension("d")
 }
 
-/// A name for `store` that no earlier one has: they may hold the only copy of their jobs.
+/// Returns an unused name under which to set `store` aside: `STORE.former`, then `STORE.former.2`, and so on. Earlier
+/// copies are never overwritten, because they may hold the only copy of their jobs.
 pub(crate) fn former_name(store: &Path) -> io::Result<PathBuf> {
     let (mut name, mut number) = (store.with_added_extension("former"), 1);
     while name.try_exists()? || folder_of(&name).try_exists()? {

@@ -1,4 +1,8 @@
-//! The state machine that Raft replicates: all jobs, the tables of actor hosts, and the changes that the hub has not read yet.
+//! The state machine that Raft replicates: all jobs and the tables of actor hosts.
+//!
+//! It also buffers the applied changes until the hub, the task that delivers jobs, has read them. In store format 2 the
+//! state is saved by *checkpoints*, which write the changed rows to a table on disk. In format 1 it is saved as one
+//! snapshot of all jobs.
 
 mod actor_tables;
 mod salvage;
@@ -18,16 +22,17 @@ use crate::core::{AlreadyExists, Change, DiskError, JobRecord, JobView, Jobs, Po
 use crate::storage::codec::{self, Entry, ProposalId, Unreadable};
 use crate::storage::volume::Volume;
 
-/// The format with jobs on the disk, and large ones in parts.
+/// The store format that keeps the jobs in a table on disk, and stores large jobs in parts.
 pub const FORMAT_2: u32 = 2;
-/// Files up to this size are taken to be in the kernel's cache.
+/// A table of up to this many bytes is assumed to be in the page cache, so its jobs are not prefetched.
 const CACHED: u64 = 32 << 20;
-/// Entries up to this size have so few records that they may wait for the disk.
+/// A batch of log entries of up to this many bytes is applied without prefetching its jobs. It has so few records that
+/// their disk reads are acceptable.
 const FEW_RECORDS: usize = 2 << 10;
-/// Size limit of changes that the hub has not read yet. Beyond it the hub compares all jobs. Without it the changes of
-/// the whole log would be in memory at the start.
+/// Maximum bytes of buffered changes. Beyond it they are replaced by `Update::Reset`, and the hub checks its state
+/// against the stored jobs instead. Otherwise replaying the log at startup would keep all its changes in memory.
 const MAX_UNREAD: usize = 32 << 20;
-/// Approximate size of a change without its jobs.
+/// Approximate bytes of memory for a buffered change, not counting its jobs.
 const CHANGE: usize = 256;
 
 /// What a record changed, if anything.
@@ -39,31 +44,33 @@ pub enum Update {
     /// A log entry was applied.
     Entry {
         proposal: ProposalId,
-        /// One for each record; none for [`ProposalId::TAKEOVER`].
+        /// The result of each record. Empty for [`ProposalId::TAKEOVER`].
         results: Vec<ApplyResult>,
     },
-    /// All jobs may have changed, because there are no updates for some changes.
+    /// Any job may have changed. It replaces individual updates that are not available, for example after a snapshot
+    /// was loaded.
     Reset,
 }
 
-/// The default has no jobs, and keeps later ones in memory.
+/// The replicated state of a replica. The default value is empty and has no table on disk, so it keeps all jobs in
+/// memory.
 #[derive(Clone, Debug, Default)]
 pub struct ReplicatedState {
     jobs: Jobs,
     actor_tables: ActorTables,
     is_complete: bool,
     omitted: u64,
-    /// 0 until it is raised.
+    /// The store format; 0 until it is first raised, which means format 1.
     format: u32,
-    /// Which entries the last checkpoint includes.
+    /// Raft's metadata of the last checkpoint, which says up to which log entry it reaches.
     saved: Option<Bytes>,
     updates: Vec<Update>,
-    /// Size of the changes in `updates`.
+    /// Approximate bytes of memory for the changes in `updates`.
     unread: usize,
 }
 
 impl ReplicatedState {
-    /// Continues after the checkpoint in this table.
+    /// Loads the state from the checkpoint in `table`.
     fn on(table: Arc<dyn RowTable>) -> Result<Self, BoxError> {
         let header =
             Header::decode(&*table.get(layout::HEADER)?.ok_or(Unreadable::Missing("the header of the jobs"))?)?;
@@ -75,7 +82,7 @@ impl ReplicatedState {
         Ok(Self { jobs, actor_tables, is_complete, omitted, format, saved, updates: vec![Update::Reset], unread: 0 })
     }
 
-    /// Adds the jobs of a snapshot in format 1 to empty rows.
+    /// Builds the state from `saved`, a snapshot in format 1. Its jobs are written to `rows`, which must be empty.
     pub fn from_snapshot(rows: Rows, saved: &[u8]) -> Result<Self, BoxError> {
         let (is_complete, jobs) = saved.split_last().ok_or(Unreadable::Missing("a snapshot's last byte"))?;
         let (header, all) = codec::read_jobs(jobs)?;
@@ -96,18 +103,20 @@ impl ReplicatedState {
         &self.actor_tables
     }
 
-    /// Whether the jobs of upstream's scheduler are included, if there were any.
+    /// Whether the takeover has ended: the jobs of upstream's scheduler are all included, or there were none.
     pub fn is_complete(&self) -> bool {
         self.is_complete
     }
 
-    /// Number of those that could not be used.
+    /// Number of upstream's jobs that the takeover left out as unusable.
     pub fn omitted(&self) -> u64 {
         self.omitted
     }
 
-    /// Returns what reads jobs for delivery. There are none before all jobs of upstream's scheduler are stored: a
-    /// takeover may begin again, and would then restore finished jobs.
+    /// Returns a function that serves the dispatcher's reads of due jobs from a snapshot.
+    ///
+    /// It finds no jobs until the takeover from upstream's scheduler has ended. An interrupted takeover starts again,
+    /// and would bring back jobs that had already been delivered.
     pub fn reader(&self) -> impl Fn(Read) -> Portion + Send + use<> {
         let jobs = if self.is_complete { self.jobs.view() } else { JobView::default() };
         move |read| jobs.read(read)
@@ -115,7 +124,8 @@ impl ReplicatedState {
 
     /// Stores jobs of upstream's scheduler, unless an earlier attempt has stored all of them.
     fn take_over(&mut self, records: Vec<JobRecord>, is_complete: bool, omitted: u64) {
-        // A leader that was replaced during a takeover may lead again, and continue after another one has finished it.
+        // A leader that was replaced during its takeover may lead again, and continue although another leader has
+        // finished the takeover.
         if self.is_complete {
             return;
         }
@@ -135,7 +145,8 @@ impl ReplicatedState {
     }
 }
 
-/// Writes the rows of jobs that are being collected, once they are many.
+/// Flushes the unsaved rows to disk once they exceed `snapshot::FILE_SIZE`. This bounds the memory for loading a
+/// snapshot or salvaging a store.
 fn free_memory(jobs: &mut Jobs) -> Result<(), DiskError> {
     if jobs.rows().unsaved() > snapshot::FILE_SIZE && jobs.rows().table().is_some() {
         let size = jobs.size();

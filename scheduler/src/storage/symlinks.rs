@@ -1,4 +1,4 @@
-//! Temporary folders through which a store is read without a change to its files.
+//! Mirrors a store in a temporary folder of symbolic links, so that it can be read without changing its files.
 
 use std::path::{Path, absolute};
 use std::{fs, io};
@@ -7,12 +7,14 @@ use tempfile::TempDir;
 
 use crate::storage::paths::{STORE_FILE, folder_of};
 
-/// It is beside the store if there is no other place: a pod can write only to its volume.
+/// Creates a temporary folder. If the system's temporary directory is not writable, as in a pod that can write only to
+/// its volume, the folder is created beside `store`.
 pub fn temporary_folder(store: &Path) -> io::Result<TempDir> {
     tempfile::tempdir().or_else(|error| absolute(store)?.parent().map_or(Err(error), tempfile::tempdir_in))
 }
 
-/// Opening a tree removes the files that it does not need. In the returned folder, that removes only links.
+/// Returns a temporary folder that mirrors the folder of `store` with symbolic links. Opening an LSM tree deletes the
+/// files that it does not need, and in the mirror that deletes only links.
 pub fn links_to_folder(store: &Path) -> io::Result<TempDir> {
     let store = absolute(store)?;
     let links = temporary_folder(&store)?;

@@ -1,4 +1,5 @@
-//! Watches the volume, frees space when it is short, and removes unused parts of large jobs.
+//! A background task that measures the volume, and frees space when it runs short. On the leader, it also deletes the
+//! parts of large jobs whose requests ended before the job was stored.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -12,19 +13,21 @@ use crate::repair;
 use crate::replica::Replica;
 use crate::storage::replicated_state::FORMAT_2;
 
-/// The volume is measured again before a disk with this many bytes a second could use up its room, within limits.
+/// The highest write rate that is assumed, in bytes per second. The volume is measured again before a disk this fast
+/// could use up the spare room, but within `SHORTEST_INTERVAL` and `LONGEST_INTERVAL`.
 const FASTEST_DISK: u64 = 400 << 20;
 const SHORTEST_INTERVAL: Duration = Duration::from_millis(100);
 const LONGEST_INTERVAL: Duration = Duration::from_secs(1);
-/// While space is short, a checkpoint is written whenever so many bytes of jobs were deleted, or all.
+/// While space is short, a checkpoint is written each time the jobs have shrunk by more than this many bytes, or the
+/// last job was deleted.
 const DELETED: usize = 1 << 20;
 
 pub async fn run(replica: Replica, jobs: JobStore, stop: CancellationToken) -> Result<(), BoxError> {
     let discard = async {
         loop {
-            // It fails on followers, and is repeated.
+            // The error is ignored: the call always fails on followers, and the next round tries again.
             drop(jobs.discard_unused_uploads().await);
-            // A request that ends early announces nothing.
+            // Poll, because nothing announces that a request has ended early.
             tokio::time::sleep(5 * LONGEST_INTERVAL).await;
         }
     };
@@ -68,12 +71,13 @@ async fn watch_volume(replica: &Replica, jobs: &JobStore) -> Result<(), BoxError
         }
         let room = space.free.saturating_sub(space.rewrite + 2 * space.margin());
         let pause = Duration::from_millis(room / (FASTEST_DISK / 1000));
-        // Nothing announces that the volume has changed.
+        // Poll, because nothing announces a change of the free space.
         tokio::time::sleep(pause.clamp(SHORTEST_INTERVAL, LONGEST_INTERVAL)).await;
     }
 }
 
-/// Until a leader has the jobs, the copy may be needed.
+/// Deletes the damaged store that a repair has set aside, if the cluster has a leader. Without one, that copy may still
+/// be needed to recover jobs.
 async fn remove_damaged_copy(replica: &Replica, store: PathBuf) -> Result<(), BoxError> {
     let node = &replica.node;
     if repair::has_damaged_copy(&store) && (node.status().quorum || node.another_leads().await) {

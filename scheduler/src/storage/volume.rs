@@ -1,7 +1,7 @@
-//! The folder with this replica's jobs.
+//! The folder in which a replica keeps its jobs on disk.
 //!
-//! Each subfolder is a tree with a number. The file `current` names the one with the last checkpoint. Another
-//! one is written while a snapshot arrives, and earlier ones stay while they are read.
+//! Each numbered subfolder is an LSM tree. The file `current` names the tree with the last checkpoint. A further tree
+//! is written while a snapshot arrives from the leader, and replaced trees stay as long as they are being read.
 
 mod checksums;
 mod failure;
@@ -21,27 +21,29 @@ use failure::damaged;
 pub use tree::Folder;
 use tree::{CURRENT, Tree, numbers};
 
-/// Where a replica keeps its tables: a folder, or a simulated disk.
+/// The storage for a replica's tables of key-value rows: a real folder, or a simulated disk.
 pub trait Volume: Debug + Send + Sync {
-    /// The last table that was written with the row [`META`](crate::core::state::layout::META).
+    /// Opens the last checkpoint, which is the last table that was written with the row
+    /// [`META`](crate::core::state::layout::META).
     fn last(&self) -> Result<Option<Arc<dyn RowTable>>, DiskError>;
-    /// A table without rows.
+    /// Creates a new, empty table.
     fn empty(&self) -> Result<Arc<dyn RowTable>, DiskError>;
 
-    /// See [`Space::rewrite`](crate::core::Space::rewrite).
+    /// Estimates the bytes that a merge of all files would still write; see
+    /// [`Space::rewrite`](crate::core::Space::rewrite).
     fn rewrite_size(&self) -> u64 {
         0
     }
 
-    /// Frees space unless there is enough.
+    /// Tells the volume how much room is left, so that it can free space if that is short.
     fn adapt_to(&self, _room: Room) {}
 
-    /// Reads the files of the last checkpoint, and notes damage. `read` gets the size of each piece, and returns whether
-    /// to go on.
+    /// Verifies the checksums of the last checkpoint's files, and records any damage in the replica's faults. `read` is
+    /// called with the size of each chunk that was read, and returns whether to continue.
     fn verify(&self, _read: &mut dyn FnMut(usize) -> bool) {}
 }
 
-/// The volume of a replica that cannot use its own. It has no rows, and takes none.
+/// A placeholder volume for a replica that cannot use its own. It is empty, and refuses all writes.
 #[derive(Debug)]
 pub struct Unusable;
 
@@ -77,22 +79,26 @@ impl RowTable for Unusable {
     }
 }
 
-/// Whether the file of a store is empty or missing, while its folder has a checkpoint.
+/// Whether the store's main file is empty or missing although its folder has a checkpoint, which means that the file
+/// was lost.
 pub fn has_only_a_checkpoint(store: &Path) -> bool {
     store.metadata().map_or(true, |file| file.len() == 0) && folder_of(store).join("state").join(CURRENT).exists()
 }
 
 impl Folder {
-    /// The last checkpoint in a folder of links to a damaged one. If the small files that lead to it are wrong, takes
-    /// the oldest tree and its newest list.
+    /// Opens the last checkpoint of a damaged store, as far as it can be found. It rewrites files, so `store` must be
+    /// in a temporary folder of links.
+    ///
+    /// If the pointer files named `current` are damaged, it falls back to the oldest tree, and to the newest list of
+    /// files in that tree.
     pub fn guess_checkpoint(store: &Path) -> Result<Option<Arc<dyn RowTable>>, DiskError> {
         let path = folder_of(store).join("state");
         let trees = numbers(&path).unwrap_or_default();
         let named = fs::read_to_string(path.join(CURRENT)).ok().and_then(|text| text.trim().parse().ok());
-        // A later one is a snapshot that has not arrived whole.
+        // Fall back to the oldest tree, because a newer one would be a snapshot that has not arrived completely.
         if let Some(tree) = named.filter(|named| trees.contains(named)).or(trees.into_iter().min()) {
             let folder = path.join(tree.to_string());
-            // If that fails, opening tells why.
+            // Errors are ignored here. Opening the folder below reports what is wrong.
             drop(checksums::replace(&path.join(CURRENT), tree.to_string().as_bytes()));
             if checksums::verify_list(&folder).is_err() {
                 drop(checksums::trust_newest_list(&folder));

@@ -1,8 +1,8 @@
 //! Reads a bbolt file, the database in which etcd keeps its keys.
 //!
-//! Only pages 0 and 1 have checksums. bbolt writes one of them last, so the pages to which it refers are complete. The
-//! disk may still damage them, so every number is checked against the size of the page or file. Existing crates for
-//! this format panic on damaged files.
+//! Only the two meta pages, 0 and 1, have checksums. bbolt writes one of them last in a commit, so the pages that it
+//! refers to are complete. The disk may still damage those pages, so every offset is checked against the size of the
+//! page or file. Existing crates for this format panic on damaged files.
 
 use std::io::{Read, Seek, SeekFrom};
 use std::iter;
@@ -12,10 +12,10 @@ use super::error::Error;
 const MAGIC: u32 = 0xed0c_daed;
 const VERSION: u32 = 2;
 
-/// Bytes of a page before its elements, and of an element.
+/// Size in bytes of a page header. Each element that follows it has the same size.
 const HEADER: usize = 16;
 
-/// Page sizes on Linux.
+/// The page sizes that occur on Linux. bbolt uses that of the system that created the file.
 const PAGE_SIZES: [usize; 5] = [1 << 12, 1 << 13, 1 << 14, 1 << 15, 1 << 16];
 
 /// Bytes at the start of the file that hold both meta pages, whatever the size of a page.
@@ -35,7 +35,7 @@ struct Meta {
 }
 
 impl Meta {
-    /// `None` if the page was not written to its end.
+    /// Parses a meta page. `None` if its magic number, version or checksum is wrong, as after an interrupted write.
     fn parse(page: &[u8]) -> Option<Self> {
         let meta = page.get(HEADER..HEADER + 64)?;
         let checksum = meta[..56].iter().fold(0xcbf2_9ce4_8422_2325, |hash: u64, byte| {
@@ -87,7 +87,7 @@ impl<F: Read + Seek> Bolt<F> {
         })?;
         let Some(bucket) = found else { return Ok(()) };
         match u64_at(&bucket, 0) {
-            // The only page of a small bucket is in the bucket's entry itself.
+            // Root page 0 marks an inline bucket, whose only page is stored in the bucket's own entry.
             Some(0) => leaf(bucket.get(HEADER..).unwrap_or_default(), &mut take),
             Some(root) => self.walk(root, &mut take),
             None => Err(OUT_OF_BOUNDS),
@@ -134,7 +134,7 @@ type Take<'a> = &'a mut dyn FnMut(&[u8], &[u8]) -> Result<(), Error>;
 
 const OUT_OF_BOUNDS: Error = Error::Database("a page refers to something beyond its bounds");
 
-/// Positions of the elements in a page.
+/// The byte offsets of the elements in a page.
 fn elements(page: &[u8]) -> impl DoubleEndedIterator<Item = usize> + use<> {
     (1..=usize::from(u16_at(page, 10).unwrap_or(0))).map(|element| HEADER * element)
 }

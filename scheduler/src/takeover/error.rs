@@ -1,8 +1,8 @@
-//! Why upstream's data folder cannot be taken over.
+//! The reasons why the jobs in the data folder of upstream's scheduler cannot be taken over.
 
 use std::io;
 
-/// Why a folder cannot be read.
+/// Why the takeover of a data folder fails.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// A file is missing, or the disk fails.
@@ -10,13 +10,14 @@ pub enum Error {
     Io(#[from] io::Error),
     #[error("upstream's scheduler still runs on its data folder")]
     InUse,
-    /// `member/snap/db`.
+    /// etcd's database, the file `member/snap/db`, is damaged.
     #[error("upstream's database is damaged: {0}")]
     Database(&'static str),
-    /// A file in `member/wal`.
+    /// A file of etcd's write-ahead log, in `member/wal`, is damaged.
     #[error("upstream's log is damaged: {0}")]
     Log(&'static str),
-    /// The member had fallen behind, and was killed while it took a snapshot from another one.
+    /// There is a gap between the database and the log. That happens if the etcd member had fallen behind, and was
+    /// killed while it received a snapshot from another one.
     #[error("upstream's database ends before log entry {0}, which the log lacks")]
     MissingEntries(u64),
     #[error(

@@ -1,7 +1,7 @@
-//! The keys of etcd, from its database and then its log.
+//! Reconstructs the keys of upstream's etcd: it loads them from the database, and then replays the write-ahead log.
 //!
-//! Upstream counts a tick only if its job is at the revision that it knows, so revisions are counted exactly as etcd
-//! does: one for each request that changes a key.
+//! Upstream records a tick in a transaction that compares the revision of the job's key. For the replay to decide these
+//! transactions as etcd did, revisions are counted exactly as in etcd: one for each request that changes a key.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read, Seek};
@@ -29,15 +29,16 @@ pub(super) struct EtcdStore {
     pub revision: i64,
     /// Term of the last applied log entry.
     pub term: u64,
-    /// Index of this entry.
+    /// Index of the last applied log entry.
     pub index: u64,
     leases: BTreeSet<i64>,
-    /// Alarms of members, for example without disk space. While there is one, etcd refuses writes.
+    /// The active alarms, as member id and alarm type, for example for a lack of disk space. While there is one, etcd
+    /// refuses writes.
     alarms: BTreeSet<(u64, i32)>,
 }
 
 impl EtcdStore {
-    /// A new etcd is at its first revision.
+    /// An empty store. A new etcd starts at revision 1.
     pub(super) fn new() -> Self {
         Self { revision: 1, ..Self::default() }
     }
@@ -71,8 +72,9 @@ impl EtcdStore {
         Ok(store)
     }
 
-    /// Entries are ordered by revision. A key has 8 bytes for the revision, `_`, the number of the change within the
-    /// revision, and `t` for a deletion.
+    /// Applies one entry of the database's bucket `key`, which is ordered by revision. `revision` is the entry's key in
+    /// that bucket: 8 bytes for the revision, `_`, 8 bytes for the number of the change within the revision, and a
+    /// final `t` if it is a deletion.
     fn load_key(&mut self, revision: &[u8], entry: &[u8]) -> Result<(), Error> {
         let entry = KeyValue::decode(entry).map_err(|_| DAMAGED)?;
         self.revision = i64::from_be_bytes(*revision.first_chunk().ok_or(DAMAGED)?);
@@ -90,8 +92,8 @@ impl EtcdStore {
         if entry.r#type() != Type::Request {
             return;
         }
-        // Requests of etcd's second API concern its members. They cannot be decoded as this type, or have the field
-        // `v2`.
+        // Skip requests of etcd's v2 API, which only concern its members. They either fail to decode as this type, or
+        // have the field `v2`.
         let request = LoggedRequest::decode(&*entry.data).ok().filter(|request| request.v2.is_empty());
         let changes = match request.and_then(|request| request.request) {
             Some(Request::Put(put)) => self.transact(vec![Operation::RequestPut(put)]),

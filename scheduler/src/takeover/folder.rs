@@ -17,10 +17,11 @@ use crate::replica::clock;
 use crate::storage::codec;
 use crate::storage::replicated_state::FORMAT_2;
 
-/// Size of a log entry with several jobs. A larger job gets its own entry.
+/// Maximum bytes of a log entry that combines several jobs. A larger job gets an entry of its own.
 const ENTRY_SIZE: usize = 256 << 10;
 
-/// The end of the log in a folder, then its jobs. Nothing if there is no folder.
+/// The contents of a folder as a stream: first the term and index at which its etcd log ends, then its jobs. The stream
+/// is empty if upstream left no folder.
 pub type Parts = BoxStream<'static, Result<FromUpstream, Status>>;
 
 /// A folder in which upstream's scheduler may have left jobs.
@@ -41,7 +42,8 @@ impl UpstreamFolder {
         UpstreamServer::new(self).max_encoding_message_size(usize::MAX)
     }
 
-    /// `format`: the version of the store format that the cluster uses.
+    /// Reads the folder, and returns its contents. `format` is the cluster's store format, which decides whether large
+    /// jobs can be split into parts.
     pub async fn open(&self, format: u32) -> Result<Parts, Status> {
         let Self { path, most } = self.clone();
         let reading =
@@ -61,8 +63,9 @@ impl Upstream for UpstreamFolder {
     }
 }
 
-/// `None` if upstream's scheduler never ran on this replica. etcd creates the database before the log, so a log alone
-/// means that the folder is damaged.
+/// Reads the jobs in `folder`, and fails if they exceed `most` bytes. Returns `None` if there is no etcd log, because
+/// upstream's scheduler never ran here. etcd creates its database before its log, so a log without a database is an
+/// error.
 pub(super) fn find(folder: &Path, most: usize) -> Result<Option<UpstreamJobs>, Error> {
     if !folder.join(super::WAL).try_exists()? {
         return Ok(None);
@@ -72,10 +75,11 @@ pub(super) fn find(folder: &Path, most: usize) -> Result<Option<UpstreamJobs>, E
     if size > most { Err(Error::NoRoom { size, most }) } else { Ok(Some(jobs)) }
 }
 
-/// Refuses a folder with more than `most` bytes of jobs, before this replica takes part. Kubernetes replaces the
-/// replicas one by one, so those of upstream's scheduler then continue.
+/// Fails if the folder has more than `most` bytes of jobs. Call it before this replica joins the cluster: Kubernetes
+/// replaces the pods one by one, so the rollout then stops, and upstream's remaining replicas keep running.
 ///
-/// Other errors may concern only this replica. They are left to the [`TakeoverTask`](super::TakeoverTask).
+/// Other errors are ignored, because they may concern only this replica. They are left to the
+/// [`TakeoverTask`](super::TakeoverTask).
 pub fn check_size(folder: &Path, most: usize) -> Result<(), Error> {
     match find(folder, most) {
         Err(error @ Error::NoRoom { .. }) => Err(error),

@@ -1,4 +1,5 @@
-//! Detects that upstream's scheduler ran again after this one.
+//! Detects that upstream's scheduler has run on this volume again, as after a rollback, which makes this scheduler's
+//! store outdated.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
@@ -13,9 +14,9 @@ use crate::storage::paths::{folder_of, former_name};
 /// Renames `store` if upstream's scheduler has written to its `folder` since the store was created, because the jobs in
 /// the store are then outdated.
 ///
-/// A file beside the store contains the last write in the folder at that time. If this comparison is impossible, the
-/// store stays in use. A copy of the file keeps a flipped bit from looking like a write: earlier releases would take a
-/// checksum in it for one.
+/// A marker file beside the store records where upstream's database ended when the store was created. If that cannot be
+/// compared with the folder, the store stays in use. The marker has a second copy, so that a flipped bit does not look
+/// like a write. A checksum cannot serve for that, because earlier releases would read a marker with one as changed.
 pub fn set_aside_if_outdated(store: &Path, folder: &Path) -> io::Result<()> {
     let [note, copy] = ["upstream", "upstream.copy"].map(|end| store.with_added_extension(end));
     let found = match last_write(folder) {
@@ -27,7 +28,8 @@ pub fn set_aside_if_outdated(store: &Path, folder: &Path) -> io::Result<()> {
         }
     };
     let lacks = |file: &Path| !fs::read(file).is_ok_and(|before| before == found.as_bytes());
-    // Without the file, the folder was unreadable when the store was created. The next start can compare again.
+    // If the marker is missing, the folder was unreadable when the store was created. It is written below, so that the
+    // next start can compare.
     if store.try_exists()? && fs::read_to_string(&note).is_ok_and(|before| before != found) && lacks(&copy) {
         if found == NOTHING {
             return Ok(());
@@ -52,10 +54,11 @@ pub fn set_aside_if_outdated(store: &Path, folder: &Path) -> io::Result<()> {
     [note, copy].iter().filter(|file| lacks(file)).try_for_each(|file| write(file))
 }
 
-/// Renames the folder of a store in format 1 if it has the log of format 2, and so belongs to a store that was removed.
+/// Cleans up beside a store in format 1, which should have no log folder. A log left by an interrupted raise of the
+/// format is deleted. Any other log belongs to a store whose main file was removed, so its whole folder is renamed.
 pub fn set_aside_stray_folder(store: &Path) -> io::Result<()> {
     if Store::has_unused_log(store) {
-        // A raise of the format was interrupted, and begins again.
+        // Raising the format was interrupted, and will start again from scratch.
         fs::remove_dir_all(Store::log_folder(store))?;
     } else if Store::log_folder(store).try_exists()? {
         let former = folder_of(&former_name(store)?);
@@ -67,7 +70,7 @@ pub fn set_aside_stray_folder(store: &Path) -> io::Result<()> {
 
 const NOTHING: &str = "nothing";
 
-/// Describes the last entry in the database.
+/// Returns the index and term of the last entry in upstream's database as text, or `NOTHING` if there is no database.
 fn last_write(folder: &Path) -> Result<String, crate::takeover::error::Error> {
     if !folder.join(DATABASE).try_exists()? {
         return Ok(NOTHING.into());

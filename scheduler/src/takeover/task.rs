@@ -1,8 +1,8 @@
-//! Takes over the jobs of upstream's scheduler, once for all replicas.
+//! The leader's task that takes over the jobs of upstream's scheduler, once for the whole cluster.
 //!
-//! Upstream acknowledged a write when a majority of its members had it. So the leader asks every replica for the end of
-//! the log in its folder, and takes the jobs of the replica whose log ends last. Requests and deliveries wait until all
-//! jobs are stored. If the leader is lost before, the next one begins again.
+//! Upstream acknowledged a write when a majority of its etcd members had it. So the leader asks every replica where the
+//! etcd log in its data folder ends, and imports the jobs of the replica with the most recent log. Requests and
+//! deliveries wait until all jobs are stored. If the leader is lost before that, the next one starts again.
 
 use std::time::Duration;
 
@@ -24,14 +24,14 @@ use crate::storage::{codec, format};
 
 /// Interval at which a replica checks whether it is the leader.
 const LEADER_CHECK: Duration = Duration::from_millis(50);
-/// Pauses after failures. Each attempt reads the folders of all replicas.
+/// The backoff after a failed attempt. Each attempt reads the folders of all replicas.
 const BACKOFF: Backoff = Backoff { first: Duration::from_secs(2), longest: Duration::from_secs(30) };
-/// How long a replica may read its folder. Its disk may hang.
+/// How long the leader waits for the next replica to read its folder. There is a limit because a disk may hang.
 const READ_TIMEOUT: Duration = Duration::from_mins(10);
-/// The same once enough replicas have read theirs.
+/// The shorter timeout for the remaining replicas, once enough of them have read their folders.
 const LAST_READ_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// What a replica has in its folder.
+/// The answer of one replica: where the etcd log in its folder ends, and the stream of its jobs.
 struct Content {
     end: LogEnd,
     jobs: Parts,
@@ -78,12 +78,14 @@ impl TakeoverTask {
     }
 
     async fn take_over(&self) -> Result<(), Status> {
-        // A new cluster has nothing to roll back to.
+        // No takeover has finished, so this is a new cluster with no earlier release to roll back to. It can use the
+        // newest format at once.
         self.replica.want_newest_format();
         format::raise(&self.replica).await;
         let StoreOptions { members, force_new_cluster, .. } = &self.options;
         let reading: FuturesUnordered<_> = members.iter().map(|(name, address)| self.read(name, address)).collect();
-        // A new cluster without upstream's jobs can be forced to continue without missing replicas.
+        // With `--force-new-cluster` and no folder of upstream on this replica, the takeover does not need answers from
+        // the others.
         let own = async { read_end(self.folder.open(self.replica.format()).await?).await };
         let is_new = *force_new_cluster && matches!(own.await, Ok(None));
         let needed = if is_new { 0 } else { members.len() / 2 + 1 };
@@ -117,7 +119,8 @@ impl TakeoverTask {
         Ok(answer.into_inner().boxed())
     }
 
-    /// Returns the number of jobs that cannot be used.
+    /// Replicates the jobs in `parts`. Returns the number of unusable jobs that were left out. `jobs` is only for the
+    /// log message.
     async fn store(&self, jobs: u64, mut parts: Parts) -> Result<u64, Status> {
         let mut unusable = 0;
         while let Some(FromUpstream { part }) = parts.try_next().await? {
@@ -144,7 +147,8 @@ impl TakeoverTask {
     }
 }
 
-/// The folder whose log ends last. If a replica fails or does not answer, `needed` others must have a folder.
+/// Collects the replicas' answers, and returns the folder with the most recent log, or `None` if no replica has a
+/// folder. If a replica fails or times out, this succeeds only if at least `needed` others have a folder.
 async fn newest(
     needed: usize,
     mut reading: impl Stream<Item = Result<Option<Content>, Status>> + Unpin,
@@ -168,7 +172,8 @@ async fn newest(
     }
 }
 
-/// Reads the end of the log, which is the first part.
+/// Reads the first part of a folder's stream, which says where its log ends. `None` if the stream is empty, because the
+/// replica has no folder.
 async fn read_end(mut parts: Parts) -> Result<Option<Content>, Status> {
     match parts.try_next().await? {
         Some(FromUpstream { part: Some(Part::End(end)) }) => Ok(Some(Content { end, jobs: parts })),

@@ -1,4 +1,4 @@
-//! Folders that upstream's modules wrote; `tests/golden/folders/recorder` records them.
+//! Tests the takeover on data folders that upstream's Go modules wrote. `tests/golden/folders/recorder` records them.
 
 use std::io::Cursor;
 use std::path::PathBuf;

@@ -12,9 +12,9 @@ use super::error::Error;
 
 const DAMAGED: Error = Error::Log("a record does not match its checksum");
 
-/// Returns the entries after index `after`, without a gap.
+/// Returns the consecutive log entries that follow the index `after`. Fails if there is a gap.
 ///
-/// They include all acknowledged writes. The last ones may not be committed.
+/// The entries include all writes that this member has acknowledged. The last ones may not have been committed.
 pub(super) fn entries(folder: &Path, after: u64) -> Result<Vec<LogEntry>, Error> {
     let mut files = files(folder)?;
     let next = after.saturating_add(1);
@@ -57,7 +57,8 @@ struct Log {
 }
 
 impl Log {
-    /// The last record of the last file may be incomplete. It was never acknowledged.
+    /// Reads the records of one log file. In the last file (`is_last`), an incomplete final record is ignored, because
+    /// it was never acknowledged.
     fn read(&mut self, file: &[u8], is_last: bool) -> Result<(), Error> {
         let mut rest = file;
         while let Some((length, frames)) = rest.split_first_chunk() {
@@ -65,7 +66,8 @@ impl Log {
             if length == 0 {
                 break; // The rest was allocated in advance.
             }
-            // The highest byte is the number of padding bytes after the record.
+            // The low 56 bits are the record's size. If the top bit is set, the highest byte also gives the number of
+            // padding bytes after the record.
             let size = usize::try_from(length & !(0xff << 56)).unwrap_or(usize::MAX);
             let [highest, ..] = length.to_be_bytes();
             let padding = if highest >= 0x80 { usize::from(highest & 7) } else { 0 };
@@ -109,14 +111,15 @@ impl Log {
     }
 }
 
-/// Whether a sector of the record was never written.
+/// Whether a record looks like a torn write: its bytes in at least one disk sector are all zero. `offset` is the
+/// record's position in the file.
 fn is_torn(offset: usize, record: &[u8]) -> bool {
     const SECTOR: usize = 512;
     let (first, rest) = record.split_at(record.len().min(SECTOR - offset % SECTOR));
     [first].into_iter().chain(rest.chunks(SECTOR)).any(|sector| sector.iter().all(|byte| *byte == 0))
 }
 
-/// Continues the checksum `before`, which is 0 at first.
+/// Extends the CRC-32C `before` with `data`. Pass 0 to start a new checksum.
 fn crc32c(before: u32, data: &[u8]) -> u32 {
     !data
         .iter()

@@ -1,4 +1,6 @@
-//! The ledgers of actor placement. They are in memory, and each checkpoint writes those that have changed.
+//! The replicated state of actor placement: one *ledger* per namespace, which holds its table of actor hosts.
+//!
+//! All ledgers are kept in memory, and each checkpoint writes those that have changed to disk.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,7 +15,7 @@ use crate::core::state::layout;
 #[derive(Clone, Debug, Default)]
 pub struct ActorTables {
     ledgers: Ledgers,
-    /// Namespaces whose row is out of date.
+    /// The namespaces whose ledgers have changed since the last checkpoint.
     unsaved: BTreeSet<Arc<str>>,
     ring_namespaces: Arc<BTreeSet<Arc<str>>>,
 }

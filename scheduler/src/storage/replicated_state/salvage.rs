@@ -1,7 +1,7 @@
-//! Collects the jobs that are readable in a damaged store, and tells what is not.
+//! Recovers the readable jobs from a damaged store, and reports what could not be read.
 //!
-//! The checkpoint comes first, then the log after it. If the checkpoint has gaps, the log before it may fill them. In
-//! doubt a job is kept, and may be delivered again.
+//! It loads the last checkpoint of the jobs, and then replays the Raft log after it. If the checkpoint has unreadable
+//! ranges, older log entries may fill these gaps. When in doubt, a job is kept, so it may be delivered again.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -20,22 +20,25 @@ use crate::core::{
 use crate::storage::codec;
 use crate::storage::volume::Volume;
 
-/// Lost jobs that the report names.
+/// Maximum number of lost jobs that the report names, and likewise of unreadable parts.
 const MAX_NAMED: usize = 5000;
 
 struct Salvage {
     jobs: Jobs,
-    /// Jobs that are known to have existed.
+    /// The keys of jobs that are known to have existed, but cannot be recovered.
     lost: BTreeSet<Arc<str>>,
-    /// Gaps whose jobs may not be known.
+    /// Descriptions of the unreadable parts, whose jobs may be unknown.
     gaps: Vec<String>,
-    /// The version that each job from the log had at least. All get new ones here.
+    /// For each job that was recovered from the log, a lower bound on its original version. Salvaged jobs get new
+    /// versions, so this is needed to skip results that belong to an earlier job with the same key.
     versions: HashMap<Arc<str>, Version>,
+    /// A lower bound on the last version that the original store had assigned at this point of the replay.
     last_version: Version,
 }
 
 impl ReplicatedState {
-    /// Returns a state on `volume`, and the report for the user. Fails if `volume` does.
+    /// Builds a new state on `volume` from what is readable in `checkpoint` and `remains`. Also returns the report for
+    /// the user, in lines. Damage is not an error; only a failure of `volume` is.
     pub fn salvage(
         volume: &Arc<dyn Volume>,
         checkpoint: Result<Option<Arc<dyn RowTable>>, DiskError>,
@@ -66,7 +69,7 @@ impl ReplicatedState {
 
 impl Salvage {
     fn apply(&mut self, record: JobRecord) -> Result<(), DiskError> {
-        // A job that exists was refused before, too.
+        // `AlreadyExists` is ignored: the record was refused in the original store too.
         drop(self.jobs.apply(record));
         free_memory(&mut self.jobs)
     }
@@ -90,7 +93,8 @@ impl Salvage {
         Ok(())
     }
 
-    /// Returns the last entry of the log that it includes, if that is known.
+    /// Loads the readable jobs of a checkpoint. Returns the index of the last log entry that the checkpoint includes,
+    /// if that is readable.
     fn take_checkpoint(&mut self, table: &dyn RowTable) -> Result<Option<u64>, DiskError> {
         let (mut last, mut gaps) = (Bytes::default(), Vec::new());
         for row in readable_rows(table, layout::JOBS) {
@@ -102,7 +106,7 @@ impl Salvage {
             self.take_job(table, &last, Some(job))?;
         }
         if !gaps.is_empty() {
-            // The rows that order the jobs by time name them all.
+            // The due-time index also lists the key of every job, so it shows which jobs were in the gaps.
             let mut knows_all = true;
             for row in readable_rows(table, layout::DUE) {
                 match row {
@@ -128,7 +132,7 @@ impl Salvage {
             return Ok(());
         };
         if let Some(mut upload) = job.spec.upload {
-            // The log may have the parts too, under their id.
+            // Use a new upload id, because replaying the log may add the same parts again under the old one.
             let (former, namespace) = (upload.id, job.spec.target.audience.namespace.clone());
             upload.id = UploadId(rand::random());
             for part in 0..upload.size.div_ceil(PART) {
@@ -143,11 +147,13 @@ impl Salvage {
         self.put(job)
     }
 
-    /// `saved`: the last entry that the jobs include.
+    /// Replays the readable part of the log. `saved` is the index of the last entry that the loaded jobs already
+    /// include. Entries up to it are used only for jobs that are missing.
     fn take_log(&mut self, remains: &Remains, saved: Option<u64>) -> Result<(), DiskError> {
         let (has_gaps, mut before) = (!self.gaps.is_empty(), self.lost.clone());
         if saved.is_none() {
-            // The log tells all that happened since its beginning, so only its own gaps matter.
+            // With no known checkpoint position, the whole log is replayed. If its beginning is intact, gaps in the
+            // checkpoint do not matter.
             self.last_version = Version(0);
             self.gaps.retain(|_| matches!(remains.log().next(), Some(Salvaged::Lost(_)) | None));
         }

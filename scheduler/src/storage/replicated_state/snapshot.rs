@@ -1,4 +1,5 @@
-//! A checkpoint on its way to another replica: its rows, in parts.
+//! Transfers a checkpoint of the jobs to another replica as a Raft snapshot: the sender splits the checkpoint's
+//! key-value rows into parts, and the receiver writes them to a new table.
 
 use std::sync::Arc;
 
@@ -11,17 +12,19 @@ use runtime::BoxError;
 use crate::core::state::layout;
 use crate::core::{DiskError, RowChange, RowTable};
 
-/// Size of a part, which its last row may exceed.
+/// Target size of a part in bytes. Its last row may exceed it.
 const PART_SIZE: usize = 1 << 20;
-/// Size of the rows that are written to one file.
+/// Bytes of rows that are buffered in memory before they are written out as one file.
 pub const FILE_SIZE: usize = 8 << 20;
-/// Rows that arrive have no garbage.
+/// A huge value for the size of the live rows. It tells the table that received rows contain no garbage, so that no
+/// merge is started to reclaim any.
 const ALL_LIVE: usize = usize::MAX >> 8;
 
-/// Reads a state from its rows.
+/// A function that loads a state from a table of rows.
 type Open<S> = fn(Arc<dyn RowTable>) -> Result<S, BoxError>;
 
-/// All rows but the one that says which entries they include, which Raft sends itself.
+/// Splits a table into encoded parts. The row `META`, which holds the checkpoint's position in the log, is left out
+/// because Raft sends that itself.
 pub fn parts(table: &dyn RowTable) -> Parts {
     let mut rows = table.range(&[], layout::END).filter(|row| !matches!(row, Ok((key, _)) if **key == *layout::META));
     let mut next = move || -> Result<Option<Bytes>, BoxError> {
@@ -38,7 +41,7 @@ pub fn parts(table: &dyn RowTable) -> Parts {
     Box::new(std::iter::from_fn(move || next().transpose()))
 }
 
-/// Writes the parts to a table of their own.
+/// Writes the received parts to a new table, which becomes the current checkpoint only when it is complete.
 pub struct Receiver<S> {
     open: Open<S>,
     table: Arc<dyn RowTable>,
@@ -75,7 +78,7 @@ impl<S> Incoming<S> for Receiver<S> {
 
     fn finish(mut self: Box<Self>, meta: Bytes) -> Result<S, BoxError> {
         self.write()?;
-        // Read before it becomes the last checkpoint.
+        // Check that the state can be loaded, before writing `META` makes this table the current checkpoint.
         (self.open)(self.table.clone())?;
         self.unwritten.push((layout::META.into(), Some(meta[..].into())));
         self.write()?;

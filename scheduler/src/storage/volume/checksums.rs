@@ -1,4 +1,8 @@
-//! Verifies whole files of a tree. `lsm-tree` stores their checksums, but verifies only the blocks that it reads.
+//! Verifies the checksums of whole files of an LSM tree. `lsm-tree` stores these checksums, but itself verifies only
+//! the blocks that it reads.
+//!
+//! A *table* is one of the tree's sorted data files. A *list* is a file `vN` that names the tables of one version of
+//! the tree, and the file `current` holds the number and checksum of the valid list.
 
 use std::fs::{self, File};
 use std::io::{self, Read as _, Write as _};
@@ -12,6 +16,7 @@ use xxhash_rust::xxh3::{Xxh3, xxh3_128};
 use super::failure::damaged;
 use super::tree::Tree;
 
+/// Bytes that are read at a time.
 const PIECE: usize = 256 << 10;
 
 /// A file, and what is wrong with it.
@@ -23,7 +28,8 @@ fn read(path: &Path) -> Result<Vec<u8>, Fault> {
     uncached::read(path).map_err(|error| (path.to_owned(), explained(error)))
 }
 
-/// Verifies the list of the tables in a tree that is not open. With a wrong one, `lsm-tree` would remove tables.
+/// Verifies the current list of tables of the tree in this folder. Call it before opening the tree, because with a
+/// wrong list `lsm-tree` would delete tables.
 pub fn verify_list(tree: &Path) -> Result<(), Fault> {
     let current = tree.join(CURRENT_VERSION_FILE);
     let content = read(&current)?;
@@ -37,7 +43,8 @@ pub fn verify_list(tree: &Path) -> Result<(), Fault> {
     Ok(())
 }
 
-/// Makes the file `current` of a tree name its newest list of tables, whatever it had. It may be a link.
+/// Replaces the file `current` of a tree with one that names its newest list of tables. If `current` is a symbolic
+/// link, its target stays unchanged.
 pub fn trust_newest_list(tree: &Path) -> io::Result<()> {
     let version = |file: fs::DirEntry| file.file_name().to_str()?.strip_prefix('v')?.parse::<u64>().ok();
     let newest = fs::read_dir(tree)?.flatten().filter_map(version).max().ok_or_else(|| damaged("it has no list"))?;
@@ -45,16 +52,18 @@ pub fn trust_newest_list(tree: &Path) -> io::Result<()> {
     replace(&tree.join(CURRENT_VERSION_FILE), &[&newest.to_le_bytes()[..], &checksum.to_le_bytes(), &[0]].concat())
 }
 
-/// Writes a file, and not the one that it may be a link to.
+/// Replaces a file with a new one. If the file is a symbolic link, the link is replaced, and its target stays
+/// unchanged.
 pub fn replace(file: &Path, content: &[u8]) -> io::Result<()> {
-    // It may be missing.
+    // The error is ignored, because the file may not exist.
     drop(fs::remove_file(file));
     File::create_new(file)?.write_all(content)
 }
 
-/// Verifies the tables of an open tree, without keeping them from being merged.
+/// Verifies the checksums of all tables of an open tree. Merges continue meanwhile, and tables that they remove are
+/// skipped. `read` is called with the size of each chunk, and returns whether to continue.
 pub fn verify_tables(tree: &Tree, read: &mut dyn FnMut(usize) -> bool) -> Result<(), Fault> {
-    // A merge or a checkpoint would replace the list meanwhile.
+    // Verify the list only if no merge or checkpoint is running, because either would replace it.
     if let (Some(_merge), Some(_checkpoint)) = (tree.turn.try_lock(), tree.writing.try_lock()) {
         verify_list(tree.path())?;
     }
@@ -76,7 +85,7 @@ pub fn verify_tables(tree: &Tree, read: &mut dyn FnMut(usize) -> bool) -> Result
     Ok(())
 }
 
-/// `None` if `read` says to stop.
+/// Computes the checksum of a file, bypassing the page cache. `None` if `read` returns false to stop.
 fn checksum(path: &Path, read: &mut dyn FnMut(usize) -> bool) -> io::Result<Option<u128>> {
     let (mut file, mut hash, mut piece) = (uncached::open(path)?, Xxh3::new(), vec![0; PIECE]);
     loop {

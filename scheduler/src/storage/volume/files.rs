@@ -1,7 +1,7 @@
-//! Reads the files that a tree had at one moment.
+//! Reads from a snapshot of an LSM tree's files.
 //!
-//! Each read of `lsm-tree` itself takes the lock of its versions, which checkpoints and merges hold for several fsyncs.
-//! These reads take no lock.
+//! The normal reads of `lsm-tree` take the lock on its version history, which checkpoints and merges hold for several
+//! fsyncs. Reads from this snapshot take no lock.
 
 use std::fmt;
 use std::ops::Range;
@@ -13,9 +13,10 @@ pub type Rows = Box<dyn Iterator<Item = lsm_tree::Result<InternalValue>> + Send>
 type Find = Box<dyn Fn(&[u8]) -> lsm_tree::Result<Option<InternalValue>> + Send + Sync>;
 type Scan = Box<dyn Fn(Range<&[u8]>) -> Rows + Send + Sync>;
 
-/// No file is deleted while it is among these. The closures hold what `lsm-tree` has no public names for.
+/// The files of a tree at one moment. None of them is deleted while this value exists. The closures hold values whose
+/// types `lsm-tree` does not export.
 pub struct Files {
-    /// They have the rows before this sequence number.
+    /// Reads see only the rows with a sequence number below this one.
     pub seqno: SeqNo,
     /// Bytes on the disk.
     pub size: u64,
@@ -30,9 +31,11 @@ impl fmt::Debug for Files {
 }
 
 impl Files {
-    /// Takes the files that `tree` has now. No rows may be added meanwhile. Waits for a merge that is ending.
+    /// Captures the current files of `tree`. The caller must ensure that no rows are added meanwhile. Blocks while a
+    /// merge is being committed.
     pub fn of(tree: &AnyTree, seqno: SeqNo) -> Self {
-        // A merge in between makes no difference: both have the same rows. All rows are ingested, so none is in memory.
+        // A merge between these two calls is harmless, because both versions then have the same rows. The memtable need
+        // not be read: all rows are ingested directly as files.
         let files = tree.current_version();
         let all = tree.get_version_history_lock().latest_version();
         let size = tree.disk_space();

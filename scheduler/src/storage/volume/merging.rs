@@ -1,4 +1,6 @@
-//! Merges the files of a tree on a thread, as far as the result fits on the volume.
+//! Compacts the files of the jobs' LSM tree on a background thread, as far as the result fits on the volume.
+//!
+//! Normally one level is merged at a time. All files are merged at once when deleted jobs have left too much garbage.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -11,31 +13,34 @@ use runtime::resources;
 
 use super::tree::{Merging, Tree};
 
-/// Size of a merged file.
+/// Target size of a merged file, in bytes.
 const FILE_SIZE: u64 = 16 << 20;
-/// All files are merged if they take a quarter more than their rows need, and this many bytes.
+/// All files are merged when they take 25 % more than the live rows need, plus this many bytes.
 const GARBAGE: u64 = 16 << 20;
-/// The same while space is short, with a sixteenth.
+/// Replaces `GARBAGE` while disk space is short. The threshold is then a sixteenth more than the live rows need, plus
+/// this many bytes.
 const GARBAGE_WHEN_SHORT: u64 = 1 << 20;
-/// No merge of one level writes more.
+/// Upper bound on the bytes that merging one level writes.
 const LEVEL_STEP: u64 = 768 << 20;
-/// While no level can be merged, all files are after so many checkpoints.
+/// Number of unmerged checkpoint files in level 0 at which all files are merged. They pile up when there is no room to
+/// merge a level.
 const MANY_UNMERGED: usize = 16;
 
 impl Tree {
-    /// Lets the thread look at the files. `live`: size of the rows, if it has changed.
+    /// Asks the merge thread to check whether a merge is due, and starts the thread if necessary. `live` is the new
+    /// size of the live rows in bytes, or `None` if it is unchanged.
     pub fn request_merge(self: &Arc<Self>, live: Option<u64>) {
         let mut merging = self.merging.lock();
         (merging.live, merging.is_requested) = (live.or(merging.live), true);
         if !merging.is_running {
             let tree = self.clone();
             let thread = std::thread::Builder::new().name("merge".into()).spawn(move || tree.merge_while_requested());
-            // Without a thread, a later checkpoint merges.
+            // If the thread cannot be started, the next request tries again.
             merging.is_running = thread.is_ok();
         }
     }
 
-    /// About what a merge of all files would write, or has still to write.
+    /// Estimates the bytes that a merge of all files would write, or if one is running, has yet to write.
     pub fn rewrite_size(&self) -> u64 {
         let (size, Merging { live, excess, is_rewriting, .. }) = (self.rows.disk_space(), *self.merging.lock());
         let on_disk = || self.table_files().iter().flat_map(fs::metadata).map(|file| file.len()).sum::<u64>();
@@ -56,7 +61,7 @@ impl Tree {
         }
     }
 
-    /// `is_urgent`: levels are merged even if that may not fit.
+    /// Runs the merges that are due. With `is_urgent`, levels are merged even if the result may not fit on the volume.
     pub fn merge(&self, is_urgent: bool) -> lsm_tree::Result<()> {
         let _turn = self.turn.lock();
         self.remove_unread_files()?;
@@ -79,20 +84,21 @@ impl Tree {
         Ok(())
     }
 
-    /// Whether so many bytes can be written, while the log goes on.
+    /// Whether the volume has room for `bytes`, plus a sixteenth for the Raft log, which keeps growing meanwhile.
     fn fits(&self, bytes: u64) -> bool {
         resources::free_space(self.path()).map_or(true, |free| free > bytes + bytes / 16)
     }
 
     /// Runs one merge, and returns whether it changed anything. After a failure, removes what it has written.
     fn step(&self, merge: impl FnOnce() -> lsm_tree::Result<()>) -> lsm_tree::Result<bool> {
-        // Files are deleted with their last version. So this happens here, and not under a lock that readers need.
+        // A file is deleted when the last version that refers to it is dropped. Holding `before` makes that happen
+        // here, and not under a lock that readers need.
         let (before, files) = (self.rows.current_version(), self.table_files());
         if let Err(error) = merge() {
             let (_no_checkpoint, version) = (self.writing.lock(), self.rows.current_version());
             let used: BTreeSet<_> = version.iter_tables().map(|table| table.path.file_name()).collect();
             for unfinished in self.table_files().difference(&files).filter(|file| !used.contains(&file.file_name())) {
-                // What remains is removed at the next start.
+                // A file that cannot be removed now is removed at the next start.
                 drop(fs::remove_file(unfinished));
             }
             return Err(error);

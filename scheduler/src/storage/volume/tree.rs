@@ -1,8 +1,9 @@
-//! Rows in a log-structured merge tree (`lsm-tree`). Raft's log is its write-ahead log, and each checkpoint one sorted
-//! file.
+//! Stores the key-value rows of the jobs in a log-structured merge tree (`lsm-tree`). Raft's log serves as its
+//! write-ahead log, and each checkpoint adds one sorted file. A *table* here is a read-only view of the tree after one
+//! checkpoint.
 //!
-//! A tree and its [`Folder`] know each other: a checkpoint makes its tree the current one, and the folder then lets the
-//! former one go.
+//! A tree and its [`Folder`] refer to each other. A checkpoint makes its tree the folder's current one, and the
+//! previous tree is deleted once nobody reads it.
 
 use std::fmt;
 use std::fs::{self, File};
@@ -22,9 +23,10 @@ use crate::core::state::layout;
 use crate::core::{Bytes, DiskError, RowChange, RowTable, TableRows};
 use crate::storage::paths::folder_of;
 
-/// Memory for blocks of the files. The Bloom filters of ten million jobs take 25 MiB of it.
+/// Size of the block cache, in bytes. The Bloom filters of ten million jobs take 25 MiB of it.
 const CACHE: u64 = 48 << 20;
-/// A checkpoint waits while so many are not merged. `lsm-tree` cannot open more than 255.
+/// Maximum number of unmerged checkpoint files in level 0. At this number, a checkpoint first waits for a merge,
+/// because `lsm-tree` cannot open a tree with more than 255.
 const MAX_UNMERGED: usize = 64;
 /// The file with the number of the tree that has the last checkpoint.
 pub(super) const CURRENT: &str = "current";
@@ -32,19 +34,19 @@ pub(super) const CURRENT: &str = "current";
 pub struct Tree {
     pub number: u64,
     pub rows: AnyTree,
-    /// Sequence number from which the last change of the files is visible.
+    /// The sequence number at which a reader sees all writes so far.
     visible: SequenceNumberCounter,
-    /// The tables that are in use, the newest last. Locked while one is added.
+    /// The tables that readers may still hold, the newest last. The lock is held while a checkpoint adds one.
     tables: Mutex<Vec<Weak<Version>>>,
     pub merging: Mutex<Merging>,
-    /// Locked during a merge.
+    /// Held during a merge, so that only one runs at a time.
     pub turn: Mutex<()>,
     /// Locked while a checkpoint is written.
     pub writing: Mutex<()>,
     place: Place,
 }
 
-/// The folder of a tree. It is removed with the tree, unless it has the last checkpoint.
+/// Owns the subfolder of a tree, and deletes it when dropped unless the tree has the last checkpoint.
 struct Place {
     path: PathBuf,
     is_kept: AtomicBool,
@@ -55,7 +57,8 @@ impl Drop for Place {
     fn drop(&mut self) {
         if !*self.is_kept.get_mut() {
             let (path, folder) = (self.path.clone(), self.folder.clone());
-            // It may have gigabytes. What remains is removed at the next start.
+            // Delete on a separate thread, because the folder may hold gigabytes. Whatever remains is removed at the
+            // next start.
             let remove = move || drop((std::fs::remove_dir_all(path), folder));
             drop(std::thread::Builder::new().name("remove".into()).spawn(remove));
         }
@@ -69,14 +72,14 @@ impl fmt::Debug for Tree {
 }
 
 impl Tree {
-    /// Opens or creates the tree with this number.
+    /// Opens or creates the tree with this number. Unless `is_kept` is set, its files are deleted when it is dropped.
     pub fn open(folder: Folder, number: u64, is_kept: bool) -> Result<Arc<Self>, DiskError> {
         let place = Place { path: folder.path_of(number), is_kept: is_kept.into(), folder };
         let [next, visible] = [(); 2].map(|()| SequenceNumberCounter::default());
         let rows = Config::new(&place.path, next.clone(), visible.clone())
             .use_cache(Arc::new(Cache::with_capacity_bytes(CACHE)))
             .data_block_compression_policy(CompressionPolicy::all(CompressionType::Lz4))
-            // In partitions, so that only the cache decides how much of them is in memory.
+            // Partition the filters and indexes, so that they are not loaded whole and the cache bounds their memory.
             .filter_block_partitioning_policy(PinningPolicy::all(true))
             .index_block_partitioning_policy(PinningPolicy::all(true))
             .open()
@@ -92,7 +95,7 @@ impl Tree {
         self.place.is_kept.store(is_kept, Ordering::Relaxed);
     }
 
-    /// The rows as they were opened.
+    /// Returns a table with the rows that the tree had when it was opened.
     pub fn first_table(self: &Arc<Self>) -> Arc<dyn RowTable> {
         self.add_table(&mut self.tables.lock())
     }
@@ -104,7 +107,7 @@ impl Tree {
         table
     }
 
-    /// The caller must have locked the tables.
+    /// Captures the tree's current files. The caller must hold the lock on `tables`.
     fn files(&self) -> Arc<Files> {
         Arc::new(Files::of(&self.rows, self.visible.get()))
     }
@@ -117,7 +120,8 @@ impl Tree {
         self.place.folder.failure(&self.place.path, error)
     }
 
-    /// The sequence number before which no table reads. The newest one moves on to the merged files.
+    /// Returns the oldest sequence number at which any table still reads, below which merges may discard data. It first
+    /// moves the newest table to the current files, so that it no longer pins files that were merged.
     pub fn watermark(&self) -> SeqNo {
         let tables = self.tables.lock();
         if let Some(newest) = tables.last().and_then(Weak::upgrade) {
@@ -142,7 +146,8 @@ impl Version {
     }
 }
 
-/// `lsm-tree` panics at longer keys. All stored ones are much shorter, so their order to the result is the same.
+/// Truncates a search key to the longest length that `lsm-tree` accepts without panicking. All stored keys are much
+/// shorter, so they compare to the truncated key as they do to the whole one.
 fn shortened(key: &[u8]) -> &[u8] {
     &key[..key.len().min(u16::MAX.into())]
 }
@@ -196,7 +201,7 @@ impl RowTable for Version {
     }
 }
 
-/// Clones share the folder.
+/// The folder that holds a replica's numbered trees. Clones refer to the same folder.
 #[derive(Clone, Debug)]
 pub struct Folder(pub(super) Arc<Shared>);
 
@@ -208,7 +213,7 @@ pub(super) struct Shared {
     pub(super) last_number: AtomicU64,
     faults: Faults,
     pub(super) is_full: AtomicBool,
-    /// Keeps other processes out.
+    /// A file lock that keeps other processes from opening the folder.
     _lock: File,
 }
 
@@ -219,7 +224,8 @@ pub(super) fn numbers(path: &Path) -> io::Result<Vec<u64>> {
 }
 
 impl Folder {
-    /// Opens or creates the folder for the file of a store. If it has a checkpoint, removes the other trees.
+    /// Opens or creates the folder of trees that belongs to the main file `store`. If one tree has a checkpoint, the
+    /// other trees are deleted.
     pub fn open(store: &Path) -> Result<Self, DiskError> {
         Self::open_watched(store, &Faults::default())
     }
@@ -241,7 +247,7 @@ impl Folder {
     fn open_at(path: &Path, faults: Faults) -> io::Result<Self> {
         fs::create_dir_all(path)?;
         let lock = File::open(path)?;
-        // Not all file systems have locks.
+        // Other errors are ignored, because not all file systems support locks.
         if let Err(fs::TryLockError::WouldBlock) = lock.try_lock() {
             return Err(io::Error::other("another scheduler uses it"));
         }
@@ -254,14 +260,15 @@ impl Folder {
         let (path, has_checkpoint, number) = (path.to_owned(), current.is_some(), current.unwrap_or_default());
         let (current, is_full) = (Mutex::new((current, Weak::new())), AtomicBool::default());
         let folder = Self(Arc::new(Shared { path, current, last_number, faults, is_full, _lock: lock }));
-        // If that file was lost, a tree may be the only copy of the jobs.
+        // Clean up only if `current` names an existing tree. If that file was lost, another tree may be the only copy
+        // of the jobs.
         if has_checkpoint && folder.path_of(number).is_dir() {
             folder.remove_unfinished()?;
         }
         Ok(folder)
     }
 
-    /// Removes the trees that an earlier process left without a checkpoint.
+    /// Deletes all trees but the current one. They are leftovers of an earlier process.
     pub fn remove_unfinished(&self) -> io::Result<()> {
         let current = self.0.current.lock().0;
         let mut others = numbers(&self.0.path)?.into_iter().filter(|number| Some(*number) != current);
@@ -272,7 +279,7 @@ impl Folder {
         self.0.path.join(number.to_string())
     }
 
-    /// This tree has the last checkpoint from now on, also after a crash.
+    /// Durably records that `tree` has the last checkpoint, and releases the previous tree for deletion.
     fn make_current(&self, tree: &Arc<Tree>) -> io::Result<()> {
         let mut current = self.0.current.lock();
         if current.0 == Some(tree.number) {
@@ -284,14 +291,14 @@ impl Folder {
         writeln!(file, "{}", tree.number)?;
         file.sync_all()?;
         fs::rename(draft, self.0.path.join(CURRENT))?;
-        // The folders above may be new as well.
+        // Sync the parent folders too, because they may have just been created.
         for folder in self.0.path.ancestors().take(3).filter(|folder| folder.is_dir()) {
             File::open(folder)?.sync_all()?;
         }
         let (number, former) = std::mem::replace(&mut *current, (Some(tree.number), Arc::downgrade(tree)));
         match (former.upgrade(), number) {
             (Some(former), _) => former.keep(false),
-            // What remains is removed at the next start.
+            // If this fails, the tree is removed at the next start.
             (None, Some(number)) => drop(fs::remove_dir_all(self.path_of(number))),
             (None, None) => {}
         }
@@ -299,15 +306,16 @@ impl Folder {
     }
 }
 
+/// The state of a tree's background merges.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Merging {
     pub is_running: bool,
     pub(super) is_requested: bool,
-    /// All files are being merged.
+    /// Whether a merge of all files is running.
     pub(super) is_rewriting: bool,
-    /// Size of the rows at the last checkpoint; unknown before the first one of this process.
+    /// Size in bytes of the live rows at the last checkpoint. `None` before the first checkpoint of this process.
     pub(super) live: Option<u64>,
-    /// What the files took beyond the size of their rows when all were last merged.
+    /// Bytes by which the files exceeded `live` right after the last merge of all files. This overhead is not garbage.
     pub(super) excess: u64,
 }
 
