@@ -65,10 +65,13 @@ SIM_CLUSTERS := cargo test --package placement --package scheduler --test sim_cl
 # `make robustness` begins new seeds for so many minutes, or plays those of REPLAY=7,20..30.
 MINUTES ?= 10
 REPLAY ?=
-PARALLEL ?= 4
-# A folder with `scheduler` and `placement` in place of new debug builds, and one with another release to mix in.
+# With ACTORS=1 the seeds run real sidecars that host actors.
+ACTORS ?=
+PARALLEL ?= $(if $(ACTORS),2,4)
+# A folder with `scheduler`, `placement` and `sentry` in place of new debug builds, and one with another release to mix in.
 PROGRAMS ?=
 FORMER ?=
+DEBUG_PROGRAMS := $(or $(CARGO_TARGET_DIR),target)/debug
 
 .PHONY: help
 help: ## List the targets
@@ -141,9 +144,11 @@ endif
 
 .PHONY: robustness
 robustness: prerequisites ## The real scheduler and placement under overlapping faults: MINUTES=60; REPLAY=n replays one seed
-	$(if $(PROGRAMS),,cargo build --locked --workspace --bin scheduler --bin placement)
+	$(if $(PROGRAMS),,cargo build --locked --workspace --bin scheduler --bin placement $(if $(ACTORS),--bin sentry))
+	$(if $(ACTORS),cargo build --locked --workspace --bin sidecars && $(DEBUG_PROGRAMS)/sidecars target/robustness/sidecars)
 	CGO_ENABLED=0 go build -C e2e/robustness -trimpath -gcflags=all=-dwarf=false -o '$(CURDIR)/target/robustness/checker'
-	target/robustness/checker -programs '$(or $(PROGRAMS),$(or $(CARGO_TARGET_DIR),target)/debug)' -former '$(FORMER)' \
+	target/robustness/checker -programs '$(or $(PROGRAMS),$(DEBUG_PROGRAMS))' -former '$(FORMER)' \
+		$(if $(ACTORS),-sidecars target/robustness/sidecars) \
 		-minutes $(MINUTES) -seeds '$(REPLAY)' -only '$(ONLY)' -parallel $(PARALLEL)
 
 .PHONY: bench

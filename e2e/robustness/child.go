@@ -69,5 +69,8 @@ func playAsChild() error {
 	}
 	log.SetFlags(log.Lmicroseconds | log.LUTC)
 	log.Print(p.Title(), "\n", p.Schedule())
+	if p.Fleet != nil {
+		return json.NewEncoder(os.Stdout).Encode(trial.RunActors(p, folders, *sidecars, folderOf(seed)))
+	}
 	return json.NewEncoder(os.Stdout).Encode(trial.Run(p, folders, folderOf(seed)))
 }

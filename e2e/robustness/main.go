@@ -18,8 +18,9 @@ import (
 )
 
 var (
-	programs = flag.String("programs", "", "folder with the programs scheduler and placement")
+	programs = flag.String("programs", "", "folder with the programs scheduler, placement and sentry")
 	former   = flag.String("former", "", "folder with those of another release; each replica changes its release at each start")
+	sidecars = flag.String("sidecars", "", "folder with daprd-1.16 and so on; the seeds then decide what happens to hosts of actors")
 	seedList = flag.String("seeds", "", "seeds to play, such as 7,20..30, where 30 is left out; by default new ones")
 	minutes  = flag.Int("minutes", 10, "for how long new seeds are begun")
 	only     = flag.String("only", "", "play only the seeds whose title contains this, such as placement or blackout")
@@ -45,6 +46,9 @@ func main() {
 }
 
 func planOf(seed uint64) plan.Plan {
+	if *sidecars != "" {
+		return plan.ForActors(seed)
+	}
 	if *former != "" {
 		return plan.ForTwoReleases(seed)
 	}

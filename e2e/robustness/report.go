@@ -41,6 +41,9 @@ func (r *report) play(p plan.Plan) {
 	if result.Jobs > 0 {
 		facts += fmt.Sprintf(", %d calls judged, %d of %d jobs lost", result.Calls, result.LostJobs, result.Jobs)
 	}
+	if result.Actors != nil {
+		facts += fmt.Sprint(", ", result.Actors)
+	}
 	if result.NeededPerson {
 		facts += ", with a person"
 	}

@@ -104,4 +104,4 @@ replace github.com/dapr/components-contrib v1.18.0
 replace github.com/diagridio/go-etcd-cron v0.12.7
 # Upstream's own replacement: etcd needs functions that later versions lack.
 replace go.opentelemetry.io/contrib/instrumentation/google.golang.org/grpc/otelgrpc v0.60.0
-finish go "${control_plane[@]}" "$dapr/cmd/scheduler" ./policy ./actors/placement-host ./suites
+finish go "${control_plane[@]}" "$dapr/cmd/scheduler" ./policy ./actors/... ./suites

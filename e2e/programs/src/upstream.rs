@@ -45,7 +45,7 @@ pub const V1_19: Release = Release {
     toolchain: Some("go1.26.10"),
     module_files: "go",
     tags: "",
-    parts: &[Part::ControlPlane, Part::Scheduler, Part::Policy, Part::PlacementHost, Part::Suites],
+    parts: &[Part::ControlPlane, Part::Scheduler, Part::Policy, Part::PlacementHost, Part::ActorSidecar, Part::Suites],
 };
 
 /// The newest release whose sidecar can be built.
@@ -106,6 +106,8 @@ pub enum Part {
     Policy,
     /// `placement-host`, which hosts actors with the sidecar's placement client.
     PlacementHost,
+    /// `actor-sidecar`, which runs the actors of an application with the sidecar's placement client.
+    ActorSidecar,
     /// `suites`, which runs upstream's integration cases.
     Suites,
 }
@@ -119,13 +121,14 @@ pub fn placement_host_image(cache: &Cache) -> Result<Image> {
 }
 
 impl Part {
-    const fn name(self) -> &'static str {
+    pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Daprd => "daprd",
             Self::Scheduler => "scheduler",
             Self::ControlPlane => "upstream-control-plane",
             Self::Policy => "policy",
             Self::PlacementHost => "placement-host",
+            Self::ActorSidecar => "actor-sidecar",
             Self::Suites => "suites",
         }
     }
@@ -136,7 +139,7 @@ impl Part {
             Self::Daprd => Some(&["daprd"]),
             Self::Scheduler => Some(&["scheduler"]),
             Self::ControlPlane => Some(&["operator", "sentry", "placement", "injector"]),
-            Self::Policy | Self::PlacementHost | Self::Suites => None,
+            Self::Policy | Self::PlacementHost | Self::ActorSidecar | Self::Suites => None,
         }
     }
 
@@ -147,6 +150,7 @@ impl Part {
             Self::Scheduler | Self::ControlPlane => &[],
             Self::Policy => &["./policy"],
             Self::PlacementHost => &["./actors/placement-host", "./runtime/scheduler/jobstreams"],
+            Self::ActorSidecar => &["./actors/actor-sidecar", "./runtime/scheduler/jobstreams"],
             Self::Suites => &["./suites"],
         }
     }
@@ -154,7 +158,7 @@ impl Part {
     /// Go names each program after the last element of its package.
     fn packages(self) -> &'static [&'static str] {
         match self {
-            Self::Daprd | Self::Policy | Self::PlacementHost | Self::Suites => &self.sources()[..1],
+            Self::Daprd | Self::Policy | Self::PlacementHost | Self::ActorSidecar | Self::Suites => &self.sources()[..1],
             Self::Scheduler => &["github.com/dapr/dapr/cmd/scheduler"],
             Self::ControlPlane => &[
                 "github.com/dapr/dapr/cmd/operator",

@@ -1,4 +1,4 @@
-// Package bed runs the replicas of one cluster, each with its own network namespace, volume and clock.
+// Package bed runs the replicas of a service, each with its own network namespace, volume and clock.
 package bed
 
 import (
@@ -20,6 +20,8 @@ type Options struct {
 	// "scheduler" or "placement".
 	Service  string
 	Replicas int
+	// The start of each replica's name, which its number follows.
+	Prefix string
 	// Folders with that program. A replica takes the next one at each start.
 	Programs []string
 	Flags    []string
@@ -27,7 +29,7 @@ type Options struct {
 	Logs string
 }
 
-// Isolation gives a process the namespaces that Start needs. Its mounts, links and children all end with it.
+// Isolation gives a process the namespaces that Prepare needs. Its mounts, links and children all end with it.
 func Isolation() *syscall.SysProcAttr {
 	isolation := &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNS | syscall.CLONE_NEWNET | syscall.CLONE_NEWPID}
 	if os.Getuid() != 0 {
@@ -38,8 +40,8 @@ func Isolation() *syscall.SysProcAttr {
 	return isolation
 }
 
-// Start runs the replicas until this process ends, which must have been started with Isolation.
-func Start(options Options) []*Replica {
+// Prepare must precede everything else in this package, in a process that was started with Isolation.
+func Prepare() {
 	if os.Getpid() != 1 {
 		panic("this process has no namespaces of its own")
 	}
@@ -47,13 +49,16 @@ func Start(options Options) []*Replica {
 	Must(syscall.Mount("tmpfs", scratch, "tmpfs", 0, ""))
 	buildClockLibrary()
 	becomeRouter()
+}
+
+// Start runs the replicas until this process ends.
+func Start(options Options) []*Replica {
 	var replicas []*Replica
 	for index := range options.Replicas {
-		name := fmt.Sprint("r", index)
+		name := fmt.Sprint(options.Prefix, index)
 		output, err := os.Create(filepath.Join(options.Logs, name+".log"))
 		Must(err)
-		r := &Replica{Name: name, Index: index, Volume: disk.New(scratch + "/volume-" + name), options: options, output: output}
-		r.connect()
+		r := &Replica{Node: NewNode(name), Index: index, Volume: disk.New(scratch + "/volume-" + name), options: options, output: output}
 		r.ShiftClock(0)
 		Must(r.Volume.Mount())
 		replicas = append(replicas, r)
@@ -69,11 +74,11 @@ func (r *Replica) flagsAmong(all []*Replica) []string {
 	members := func(format string) string {
 		var list []string
 		for _, member := range all {
-			list = append(list, fmt.Sprintf(format, member.Name, member.ip()))
+			list = append(list, fmt.Sprintf(format, member.Name, member.IP()))
 		}
 		return strings.Join(list, ",")
 	}
-	flags := []string{"--id=" + r.Name, "--listen-address=" + r.ip(), "--port=" + sidecarPort}
+	flags := []string{"--id=" + r.Name, "--listen-address=" + r.IP(), "--port=" + sidecarPort}
 	if r.options.Service == "placement" {
 		return append(flags, "--initial-cluster="+members("%s=%s:8201"), "--raft-logstore-path="+r.Volume.Path+"/raft")
 	}

@@ -24,7 +24,7 @@ const (
 
 // Replica is a pod: a process that is started again whenever it ends, and its volume.
 type Replica struct {
-	Name   string
+	Node
 	Index  int
 	Volume *disk.Volume
 
@@ -49,8 +49,6 @@ type Replica struct {
 	clockShift    time.Duration
 }
 
-func (r *Replica) String() string { return r.Name }
-
 func (r *Replica) lock() (unlock func()) {
 	r.mutex.Lock()
 	return r.mutex.Unlock
@@ -61,7 +59,7 @@ func (r *Replica) program() string {
 }
 
 func (r *Replica) command(ctx context.Context, arguments []string) *exec.Cmd {
-	command := exec.CommandContext(ctx, "nsenter", append([]string{r.namespaceFlag(), r.program()}, arguments...)...)
+	command := r.Command(ctx, r.program(), arguments...)
 	command.Env = []string{"LD_PRELOAD=" + clockLibrary, "CLOCK_SHIFT_FILE=" + r.clockFile()}
 	return command
 }

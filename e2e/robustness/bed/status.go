@@ -38,7 +38,7 @@ func (s Status) String() string {
 var web = http.Client{Timeout: 2 * time.Second, Transport: &http.Transport{}}
 
 func (r *Replica) get(portAndPath string) (*http.Response, []byte, error) {
-	response, err := web.Get("http://" + r.ip() + portAndPath)
+	response, err := web.Get("http://" + r.IP() + portAndPath)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -67,6 +67,8 @@ type Plan struct {
 	// Large jobs make the scheduler purge its log, and begin new files.
 	HasLargeJobs bool
 	Episodes     []Episode
+	// The real sidecars and what happens to them, or nil if the clients are simulated.
+	Fleet *Fleet
 }
 
 // New returns the plan of a seed. Consecutive seeds begin with different stories.
@@ -103,6 +105,9 @@ func begin(seed uint64, first story) (Plan, *draft) {
 // Title describes the plan in one line.
 func (p Plan) Title() string {
 	title := fmt.Sprintf("seed %d: %s of %d", p.Seed, p.Service, p.Replicas)
+	if p.Fleet != nil {
+		return title + p.Fleet.title()
+	}
 	for _, episode := range p.Episodes {
 		title += ", " + episode.Story
 	}
@@ -112,7 +117,9 @@ func (p Plan) Title() string {
 // Schedule has one line for each fault.
 func (p Plan) Schedule() string {
 	var text strings.Builder
-	if p.Service == "scheduler" {
+	if p.Fleet != nil {
+		text.WriteString(p.Fleet.schedule())
+	} else if p.Service == "scheduler" {
 		fmt.Fprintf(&text, "  a snapshot after %d writes; large jobs: %t\n", p.SnapshotCount, p.HasLargeJobs)
 	}
 	for _, episode := range p.Episodes {

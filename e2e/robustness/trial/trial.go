@@ -12,6 +12,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"robustness/actors"
 	"robustness/bed"
 	"robustness/hosts"
 	"robustness/jobs"
@@ -26,6 +27,8 @@ type Result struct {
 	// Calls that Porcupine has judged, and jobs of the ledger.
 	Calls, Jobs, LostJobs int
 	NeededPerson          bool
+	// What the actors of real sidecars did, or nil if the plan has none.
+	Actors *actors.Summary
 }
 
 type trial struct {
@@ -43,8 +46,9 @@ type trial struct {
 	partitions int
 }
 
-// Run plays the plan, and writes logs and the volumes of a failure into the folder. See bed.Start for what it needs.
+// Run plays the plan, and writes logs and the volumes of a failure into the folder. See bed.Prepare for what it needs.
 func Run(p plan.Plan, programs []string, folder string) Result {
+	bed.Prepare()
 	t := start(p, programs, folder)
 	if err := await(patience, t.checkWhole); err != nil {
 		t.violate("no start", "%v", err)
@@ -60,19 +64,27 @@ func Run(p plan.Plan, programs []string, folder string) Result {
 	return t.result
 }
 
-func start(p plan.Plan, programs []string, folder string) *trial {
-	options := bed.Options{Service: p.Service, Replicas: p.Replicas, Programs: programs, Logs: folder}
-	if p.Service == "scheduler" {
-		options.Flags = []string{fmt.Sprint("--etcd-snapshot-count=", p.SnapshotCount)}
-	}
-	t := &trial{folder: folder, replicas: bed.Start(options), statuses: make([]bed.Status, p.Replicas)}
-	t.result.Landed, t.account.stores = map[plan.Kind]int{}, make([]store, p.Replicas)
-	var connections []*grpc.ClientConn
+// newTrial starts the replicas, and watches their statuses.
+func newTrial(options bed.Options) *trial {
+	t := &trial{folder: options.Logs, replicas: bed.Start(options), statuses: make([]bed.Status, options.Replicas)}
+	t.result.Landed, t.account.stores = map[plan.Kind]int{}, make([]store, options.Replicas)
 	for _, r := range t.replicas {
-		connections = append(connections, r.Dial())
 		go t.watch(r)
 	}
 	go t.watchLeaders()
+	return t
+}
+
+func start(p plan.Plan, programs []string, folder string) *trial {
+	options := bed.Options{Service: p.Service, Replicas: p.Replicas, Prefix: "r", Programs: programs, Logs: folder}
+	if p.Service == "scheduler" {
+		options.Flags = []string{fmt.Sprint("--etcd-snapshot-count=", p.SnapshotCount)}
+	}
+	t := newTrial(options)
+	var connections []*grpc.ClientConn
+	for _, r := range t.replicas {
+		connections = append(connections, r.Dial())
+	}
 	if p.Service == "scheduler" {
 		t.jobs = jobs.Start(connections)
 		t.probe = t.jobs.Probe

@@ -109,10 +109,11 @@ func (a *actors) scheduleReminders(ctx context.Context, scheduler pb.SchedulerCl
 	return nil
 }
 
-func (a *actors) remind(job *pb.WatchJobsResponse) {
+func (a *actors) remind(_ context.Context, job *pb.WatchJobsResponse) error {
 	if actor := job.GetMetadata().GetTarget().GetActor(); actor != nil {
 		a.journal.reminded(actor.GetId())
 	}
+	return nil
 }
 
 // actorTimers stands for one timer of each active actor. Upstream's table decides which it deletes, and calls no other

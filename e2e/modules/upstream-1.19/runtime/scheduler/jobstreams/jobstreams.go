@@ -40,8 +40,8 @@ type Options struct {
 	Streams  uint
 	Security security.Handler
 	Healthz  healthz.Healthz
-	// Deliver gets each job, which then counts as done.
-	Deliver func(*pb.WatchJobsResponse)
+	// Deliver runs a job. Jobs run side by side, and are cancelled when their stream ends.
+	Deliver func(context.Context, *pb.WatchJobsResponse) error
 }
 
 type Streams struct {
@@ -148,20 +148,29 @@ func (s *Streams) keepOpen(ctx context.Context, scheduler pb.SchedulerClient, in
 }
 
 func (s *Streams) answer(ctx context.Context, scheduler pb.SchedulerClient, initial *pb.WatchJobsRequest) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
 	stream, err := scheduler.WatchJobs(ctx)
 	if err != nil {
 		return err
 	}
-	for message := initial; ; {
-		if err := stream.Send(message); err != nil {
-			return err
-		}
+	if err := stream.Send(initial); err != nil {
+		return err
+	}
+	for sending := new(sync.Mutex); ; {
 		job, err := stream.Recv()
 		if err != nil {
 			return err
 		}
-		s.options.Deliver(job)
-		result := &pb.WatchJobsRequestResult{Id: job.GetId(), Status: pb.WatchJobsRequestResultStatus_SUCCESS}
-		message = &pb.WatchJobsRequest{WatchJobRequestType: &pb.WatchJobsRequest_Result{Result: result}}
+		go func() {
+			result := &pb.WatchJobsRequestResult{Id: job.GetId(), Status: pb.WatchJobsRequestResultStatus_SUCCESS}
+			if s.options.Deliver(ctx, job) != nil {
+				result.Status = pb.WatchJobsRequestResultStatus_FAILED
+			}
+			sending.Lock()
+			defer sending.Unlock()
+			// A failure also ends Recv.
+			_ = stream.Send(&pb.WatchJobsRequest{WatchJobRequestType: &pb.WatchJobsRequest_Result{Result: result}})
+		}()
 	}
 }

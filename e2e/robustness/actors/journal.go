@@ -1,0 +1,98 @@
+package actors
+
+import (
+	"fmt"
+	"io"
+	"slices"
+	"sync"
+	"time"
+
+	"robustness/plan"
+)
+
+// Actor identifies one actor.
+type Actor struct {
+	App plan.App
+	ID  string
+}
+
+func (a Actor) String() string {
+	return fmt.Sprintf("%s/%s/%s", a.App.Namespace, a.App.ActorType, a.ID)
+}
+
+// Turn is one request of daprd for an actor, as the app sees it: a call, a reminder, a timer or a deactivation.
+type Turn struct {
+	Actor      Actor
+	Host, What string
+	Start, End time.Time
+	// Whether daprd closed the request before the app had answered. The turn ends at that time.
+	IsCancelled bool
+}
+
+func (t Turn) String() string {
+	const clock = "15:04:05.000"
+	text := fmt.Sprintf("%s on %s from %s to %s", t.What, t.Host, t.Start.UTC().Format(clock), t.End.UTC().Format(clock))
+	if t.IsCancelled {
+		text += ", cancelled"
+	}
+	return text
+}
+
+// Disturbance is an event after which the manual allows actors to wait.
+type Disturbance struct {
+	At time.Time
+	// How long actors may wait for it.
+	Allowance time.Duration
+	// Whether it concerns all namespaces, like the loss of a replica of placement. Otherwise only the hosts' own waits.
+	IsGlobal bool
+}
+
+// History is everything that the judge needs to know of a trial.
+type History struct {
+	Start, End time.Time
+	// Both are in the order of their starts.
+	Turns        []Turn
+	Disturbances []Disturbance
+}
+
+// journal records the history, and writes each turn to a file when it ends.
+type journal struct {
+	file io.Writer
+
+	mutex   sync.Mutex
+	history History
+}
+
+func (j *journal) update(change func(*History)) {
+	j.mutex.Lock()
+	defer j.mutex.Unlock()
+	change(&j.history)
+}
+
+// begin records the start of a turn. The returned function records its end.
+func (j *journal) begin(actor Actor, host, what string) (end func(isCancelled bool)) {
+	var index int
+	j.update(func(h *History) {
+		index = len(h.Turns)
+		h.Turns = append(h.Turns, Turn{Actor: actor, Host: host, What: what, Start: time.Now()})
+	})
+	return func(isCancelled bool) {
+		j.update(func(h *History) {
+			h.Turns[index].End, h.Turns[index].IsCancelled = time.Now(), isCancelled
+			fmt.Fprintln(j.file, actor, h.Turns[index])
+		})
+	}
+}
+
+// read returns the history until now. Turns that still run end now.
+func (j *journal) read() (copied History) {
+	j.update(func(h *History) {
+		copied = History{h.Start, time.Now(), slices.Clone(h.Turns), slices.Clone(h.Disturbances)}
+	})
+	for index := range copied.Turns {
+		if copied.Turns[index].End.IsZero() {
+			copied.Turns[index].End = copied.End
+		}
+	}
+	return copied
+}

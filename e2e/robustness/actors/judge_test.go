@@ -1,0 +1,73 @@
+package actors
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"robustness/plan"
+)
+
+func at(seconds float64) time.Time {
+	return time.Unix(0, 0).Add(time.Duration(seconds * float64(time.Second)))
+}
+
+func turn(host string, start, end float64, isCancelled bool) Turn {
+	return Turn{Actor{plan.Reports, "0"}, host, call, at(start), at(end), isCancelled}
+}
+
+func TestTurnsOverlapOnlyOnDifferentHostsAndUntilDaprdCancelsOne(t *testing.T) {
+	ofAnotherActor := turn("b", 3, 4, false)
+	ofAnotherActor.Actor.ID = "1"
+	for name, c := range map[string]struct {
+		turns    []Turn
+		expected string
+	}{
+		"one after the other":             {[]Turn{turn("a", 0, 10, false), turn("b", 10, 11, false)}, "[]"},
+		"on one host":                     {[]Turn{turn("a", 0, 10, false), turn("a", 3, 4, false)}, "[]"},
+		"of two actors":                   {[]Turn{turn("a", 0, 10, false), ofAnotherActor}, "[]"},
+		"each turn within a long one":     {[]Turn{turn("a", 0, 10, false), turn("b", 3, 4, false), turn("b", 9.5, 12, false)}, "[1s 500ms]"},
+		"just before a cancellation":      {[]Turn{turn("a", 0, 10, true), turn("b", 9.5, 12, false)}, "[]"},
+		"long before a cancellation":      {[]Turn{turn("a", 0, 10, true), turn("b", 4, 12, false)}, "[5s]"},
+		"cancelled before the app saw it": {[]Turn{turn("a", 0, 10, false), turn("b", 4, 4.1, true)}, "[]"},
+	} {
+		var lengths []time.Duration
+		for _, overlap := range (History{Turns: c.turns}).Overlaps() {
+			lengths = append(lengths, overlap.Length)
+		}
+		if fmt.Sprint(lengths) != c.expected {
+			t.Errorf("%s: found %v instead of %s", name, lengths, c.expected)
+		}
+	}
+}
+
+func TestOnlyADisturbanceOfThatTimeAndNamespaceExcusesAWait(t *testing.T) {
+	// All actors complete a call each second, except from 20 s to 30 s.
+	history := History{Start: at(0), End: at(40)}
+	for second := 0.0; second < 40; second++ {
+		for _, actor := range allActors() {
+			history.Turns = append(history.Turns, Turn{actor, "a", call, at(second), at(second), second > 20 && second < 30})
+		}
+	}
+	both := []string{"long wait", "another namespace waits"}
+	for name, c := range map[string]struct {
+		disturbances []Disturbance
+		expected     []string
+	}{
+		"of placement": {[]Disturbance{{at(19), 10 * time.Second, true}}, nil},
+		"of hosts":     {[]Disturbance{{at(19), 10 * time.Second, false}}, both[1:]},
+		"too short":    {[]Disturbance{{at(19), 5 * time.Second, true}}, both},
+		"two at once":  {[]Disturbance{{at(19), 5 * time.Second, true}, {at(19), 5 * time.Second, true}}, both},
+		"two in a row": {[]Disturbance{{at(19), 5 * time.Second, true}, {at(24), 5 * time.Second, true}}, nil},
+		"too early":    {[]Disturbance{{at(5), 10 * time.Second, true}}, both},
+		"too late":     {[]Disturbance{{at(31), 10 * time.Second, true}}, both},
+	} {
+		var broken []string
+		history.Disturbances = c.disturbances
+		history.Judge(func(rule, _ string, _ ...any) { broken = append(broken, rule) })
+		if !slices.Equal(broken, c.expected) {
+			t.Errorf("%s: found %q instead of %q", name, broken, c.expected)
+		}
+	}
+}
