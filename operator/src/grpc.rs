@@ -1,8 +1,8 @@
 //! The gRPC API from which sidecars get their Dapr resources, as lists and as streams of updates.
 //!
 //! A caller's app id and namespace come from its certificate, and a request for another namespace is refused. A sidecar
-//! gets only objects whose scopes include its app, and only a Configuration that a pod of its app names, because
-//! sidecars must not see the Secrets of other apps.
+//! gets only objects that have no scopes or whose scopes include its app, and only a Configuration that a pod of its
+//! app names, because sidecars must not see the Secrets of other apps.
 //!
 //! All sixteen methods take at most three strings and return JSON as bytes. So a table of methods and a hand-written
 //! encoder over shared buffers ([`frame`]) replace a generated service, which would copy each message for each stream.
@@ -340,8 +340,8 @@ impl Connection {
         // Streams that the sidecar has requested must be registered before the list is built, or it would miss a change
         // in between.
         self.opening.wait().await;
-        // A running sidecar gets an undecodable list instead of an error, because after a failed poll it would stop
-        // applying events too.
+        // If a Secret or the pods cannot be read, a running sidecar gets an undecodable list instead of an error,
+        // because after a failed poll it would stop applying events too.
         let ignored = |reason: String| self.reply(caller, [frame::undecodable(&reason)].into_iter());
         let versions = match self.store.list(kind, caller, phase).await {
             Err(reason @ Unavailable::Unresolved { .. }) => return Ok(ignored(reason.to_string())),

@@ -12,15 +12,15 @@
 //! | operator.secrets | requests and watches of Secrets | store, API server | store | stop |
 //! | operator.api | connections of sidecars | gRPC | store | at most 5 s after stop |
 //! | operator.webhook | connections of the API server | HTTPS | HTTPS | at most 20 s after stop |
-//! | operator.crd | – | trust anchors, API server | the CRD | stop |
+//! | operator.crd | – | trust anchors, API server | the CRD, operator.events | stop |
 //! | operator.registration | token of the webhooks | trust anchors, lease, API server | their configuration, operator.webhook | stop |
 //! | operator.conditions | unwritten statuses | lease, store | API server, operator.events | stop |
 //! | operator.lease | the Lease | API server | watch channel | stop |
-//! | operator.services | workloads and due Services | lease, API server | API server | stop |
+//! | operator.services | workloads and due Services | lease, API server | API server, operator.events | stop |
 //! | operator.uninjected-pods | – | lease, operator.watch.pods, API server | operator.events, metrics | stop |
 //! | operator.stranded-sidecars | absent sidecars | lease, placement, API server | operator.events, metrics, API server | stop |
 //! | operator.old-roots | – | lease, API server | operator.events, metrics, API server | stop |
-//! | operator.watchdog | – | lease, API server | API server | stop |
+//! | operator.watchdog | – | lease, API server | API server, operator.events | stop |
 //! | operator.events | unsent Kubernetes Events | all tasks | API server | at most 3 s after stop |
 //! | operator.reports | – | store | log, metrics, operator.events | stop |
 //! | operator.sweep | – | timer | store | stop |
@@ -115,7 +115,7 @@ struct Operator {
     tasks: TaskSet,
 }
 
-/// Runs the operator. Returns after a signal to stop, once all tasks have ended.
+/// Runs the operator. Returns after a signal to stop or the failure of a task, once all tasks have ended.
 pub async fn run(config: Config) -> anyhow::Result<()> {
     tracing::info!(version = runtime::VERSION, commit = runtime::commit(), "Starting Dapr Operator");
     runtime::refuse_root(config.root_allowed)?;

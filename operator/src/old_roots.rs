@@ -94,8 +94,8 @@ impl OldRoots {
         Ok(())
     }
 
-    /// Evicts the pods that are due, the most urgent first, and waits for each replacement. Returns the time until the
-    /// next pass.
+    /// Evicts the pods that are due, the most urgent first, and waits up to [`PATIENCE`] for the replacement of each
+    /// ready one. Returns the time until the next pass.
     async fn pass(&self, roots: &Roots) -> Result<Duration, Obstacle> {
         let mut pods = self.old_pods(roots).await?;
         let now = Timestamp::now();

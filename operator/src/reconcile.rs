@@ -1,5 +1,6 @@
 //! Work that only the elected leader among the operator's replicas does: writing the status of resources, managing
-//! Services, and running the watchdog.
+//! Services, and running the watchdog. Other tasks of the leader, such as the one for stranded sidecars, are outside
+//! this module.
 //!
 //! Losing the Lease stops only the tasks that run under [`while_leading`]. The gRPC API for sidecars keeps running.
 

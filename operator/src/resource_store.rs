@@ -313,8 +313,8 @@ impl ResourceStore {
         tokio::time::timeout(SUBSCRIPTIONS_TIMEOUT, listed).await.is_ok()
     }
 
-    /// Returns the objects of `kind` that the caller gets. Blocks until the kind's first list has arrived, and the
-    /// objects' Secrets are fetched.
+    /// Returns the objects of `kind` that the caller gets. Blocks, for at most 30 s, until the kind's first list has
+    /// arrived, and the objects' Secrets are fetched.
     pub async fn list(
         &self,
         kind: ApiKind,
@@ -329,8 +329,8 @@ impl ResourceStore {
         self.hold(kind, &caller.namespace, ask).await?
     }
 
-    /// Looks up one object for the caller. Blocks until the kind's first list has arrived, and the object's Secrets are
-    /// fetched.
+    /// Looks up one object for the caller. Blocks, for at most 30 s, until the kind's first list has arrived, and the
+    /// object's Secrets are fetched.
     pub async fn get(&self, kind: ApiKind, caller: &Caller, name: &str) -> Result<Found, Unavailable> {
         let app = &caller.sidecar.app_id;
         let ask = |index: &mut Index, _now| Some(index.get(kind, name, app)).filter(|found| *found != Found::Waiting);
@@ -467,7 +467,7 @@ impl ResourceStore {
     }
 
     /// Begins a review, the check of a namespace's resources for their status, and returns its input. Returns `None`
-    /// until everything to which a resource can refer is listed.
+    /// until the pods and all kinds except Subscriptions are listed.
     pub fn snapshot(&self, namespace: &Namespace) -> Option<Snapshot> {
         let manifests = self.manifests.begin_review(namespace);
         let apps = self.apps(namespace)?;

@@ -1,8 +1,8 @@
 //! Fetches the Secrets that served objects refer to, and watches them.
 //!
 //! Only namespaces with such references are watched, so permissions may be granted for single namespaces. The watches
-//! deliver only metadata. A Secret's data is fetched when it is first needed, and after each change. Where neither
-//! listing nor watching is allowed, the Secrets are fetched again every minute.
+//! deliver only metadata. A Secret's data is fetched when it is first needed, and after each change. Where the operator
+//! may not list or watch them, the Secrets are fetched again every minute.
 //!
 //! [`crate::core::distribution::secret_fetches`] decides what to fetch and when. This task runs the requests and
 //! watches.

@@ -1,8 +1,9 @@
 //! The leader's task that finds [stranded](crate::core::eviction::stranded) sidecars, whose pod is ready although they
 //! have lost placement and do not reconnect.
 //!
-//! It polls placement for sidecars without a stream, and checks their pods. Each stranded one gets a Kubernetes Event,
-//! and a series of a metric while it stays stranded. With `--restart-stranded-sidecars`, its pod is also evicted.
+//! It polls placement for sidecars without a stream, and checks their pods. Only pods with an injected sidecar are
+//! found. Each stranded sidecar gets a Kubernetes Event, and a series of a metric while it stays stranded. With
+//! `--restart-stranded-sidecars`, its pod is also evicted, unless the [`Gate`] spares it.
 
 use std::collections::BTreeSet;
 use std::fmt;

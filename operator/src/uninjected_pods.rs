@@ -1,4 +1,4 @@
-//! Reports pods that ask for a sidecar and have none. Each gets a Kubernetes Event, and a series of a metric while it
+//! Reports pods that ask for a sidecar and have none. Each gets a Kubernetes Event, and is counted in a metric while it
 //! exists.
 //!
 //! The injector labels each pod to which it adds a sidecar. So the watch finds pods without a sidecar by the missing
@@ -82,7 +82,7 @@ impl UninjectedPod {
 }
 
 impl UninjectedPods {
-    /// Adds or updates a pod; `None` removes it.
+    /// Adds a pod, unless it is already known with the same UID. `None` removes it.
     pub fn apply(&self, key: &ObjectKey, pod: Option<UninjectedPod>) {
         let mut pods = self.0.lock();
         match pod {

@@ -1,5 +1,6 @@
 //! Decides whether it is safe to evict a pod now, from the state of its controller's other pods and from the outcome of
-//! earlier evictions. A reason against an eviction is a [`Hazard`] (docs/restart.md#which-pods-are-spared).
+//! earlier evictions. A reason against an eviction is a [`Hazard`]. Whether a hazard prevents the eviction depends on
+//! the eviction's purpose (docs/restart.md#which-pods-are-spared).
 //!
 //! The modules `watchdog`, `old_roots` and `stranded` decide which pods should be evicted in the first place.
 
@@ -27,7 +28,8 @@ const MAX_DOUBLINGS: usize = 6;
 const LOOK_EVERY: Duration = Duration::from_secs(5);
 /// Interval between those checks once the replacement is overdue.
 const LOOK_AT_OVERDUE_EVERY: Duration = Duration::from_mins(1);
-/// A controller is left alone once this many of its replacement pods had to be evicted too.
+/// Once this many of a controller's replacement pods had to be evicted too, further evictions have the hazard
+/// `ComesBack`.
 const MAX_COMEBACKS: u32 = 3;
 /// How long a controller's record is kept after its last eviction, unless a replacement is still awaited.
 const REMEMBERED: Duration = Duration::from_hours(1);

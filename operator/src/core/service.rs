@@ -1,8 +1,9 @@
 //! Builds the headless Service `<app id>-dapr` of a Dapr-enabled workload.
 //!
-//! The Service follows from the workload's identity, its selector, and the annotations of its pod template.
-//! [`set_owned_fields`] changes only the fields that the operator owns, so labels, annotations and fields that others
-//! have added stay. What upstream's operator wrote counts as this operator's own.
+//! The Service follows from the workload's identity and selector, the metadata of its pod template, and whether mTLS is
+//! on. [`set_owned_fields`] changes only the fields that the operator owns, so labels, annotations and fields that
+//! others have added stay. Further ports and owner references do not, because the operator owns those lists. What
+//! upstream's operator wrote counts as this operator's own.
 
 pub mod owners;
 pub mod pacing;

@@ -1,5 +1,6 @@
 //! Tracks the messages that were handed to a sidecar's connection and are not sent yet. This lets the store find and
-//! close connections whose sidecar has stopped reading, and so keeps old versions of objects in memory.
+//! close connections whose sidecar has stopped reading. Their unsent messages would keep old versions of objects in
+//! memory.
 
 use std::sync::Arc;
 

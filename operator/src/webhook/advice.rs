@@ -112,8 +112,8 @@ impl Advisor {
         warnings
     }
 
-    /// Returns warnings about the Secrets that the resource refers to and that do not exist. Only their metadata is
-    /// fetched, and a Secret that the operator may not read gets no warning.
+    /// Returns warnings about the Secrets that the resource refers to and that do not exist. Only the first few are
+    /// looked up, only their metadata is fetched, and a Secret that the operator may not read gets no warning.
     ///
     /// The resource is parsed again after the lookups, so that a waiting request holds only its unparsed body in
     /// memory.

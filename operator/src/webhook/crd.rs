@@ -1,6 +1,6 @@
 //! Keeps the namespace and the CA bundle of the conversion webhook in the Subscription CRD up to date.
 //!
-//! The CRD is checked whenever the trust anchors change, and every few seconds. `helm upgrade` and other tools
+//! The CRD is checked whenever the trust anchors change, and normally every 1.5 s. `helm upgrade` and other tools
 //! overwrite it, and until it is repaired, Subscriptions cannot be converted between their API versions.
 //! [`crate::core::conversion::crd_claim`] decides whether to write. A CRD that is missing or cannot be changed is
 //! reported once, and checked again with backoff. It does not keep the operator from becoming ready.
@@ -25,7 +25,7 @@ use crate::core::conversion::crd_claim::{Bundle, Claim, Found, State, Verdict};
 
 const CRD: &str = "subscriptions.dapr.io";
 const CRDS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
-/// Interval between checks while the CRD can be read. After an overwrite, conversions may fail for this long. Each
+/// Interval between checks, unless [`BACKOFF`] applies. After an overwrite, conversions may fail for this long. Each
 /// check fetches the CRD, which has 20 KiB.
 const CHECK_EVERY: Duration = Duration::from_millis(1500);
 /// Backoff between checks while the CRD is missing, has no webhook, or cannot be read or changed.

@@ -1,8 +1,8 @@
 //! Keeps the CA bundle and the URL paths in the operator's ValidatingWebhookConfiguration up to date.
 //!
 //! The chart sets neither. The leader writes them, with a random token in the paths, and every replica reads the token
-//! from there to authenticate the API server's requests. If the configuration does not exist, or the operator may not
-//! read it, the validating webhooks are off.
+//! from there to authenticate the API server's requests. Until a replica has a token, it answers no requests for the
+//! validating webhooks. So they stay off if the configuration does not exist, or the operator may not read it.
 
 use std::time::Duration;
 

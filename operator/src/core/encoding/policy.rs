@@ -17,7 +17,8 @@ use crate::core::distribution::sidecar_version::SidecarVersion;
 /// their CRD may allow more than this operator knows.
 pub const RESTRICTED: [SidecarVersion; 3] = [SidecarVersion::V1_18, SidecarVersion::V1_19, SidecarVersion::Unknown];
 
-/// Removes from `spec` what a sidecar of this version cannot enforce. Returns the reason of the first removal.
+/// Removes from `spec` what a sidecar of this version cannot enforce. Returns the reason of the first removal. If the
+/// version is unknown, grants with fields that are newer than this operator are kept.
 pub fn restrict(spec: &mut Value, version: SidecarVersion) -> Option<String> {
     let mut filter = Filter {
         knows_requires: version == SidecarVersion::V1_19,

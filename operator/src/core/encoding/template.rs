@@ -49,7 +49,7 @@ pub struct Slot {
     pub before: &'static str,
     /// JSON text to write after a resolved value: a comma if `before` has the key, or else nothing.
     pub after: &'static str,
-    /// JSON text to write for the whole slot if the Secret gives no value.
+    /// JSON text to write for the whole slot if it stays unresolved.
     pub unresolved: Vec<u8>,
 }
 
@@ -114,10 +114,10 @@ impl fmt::Display for MissingValue {
 pub enum Lookup<'a> {
     Value {
         value: &'a [u8],
-        /// Set if the key or the Secret no longer exists and this is its last value.
+        /// Set if this is only the last known value, because the key or the Secret is gone or may no longer be read.
         vanished: Option<Absence>,
     },
-    /// There has been no value since the process started.
+    /// No value is known, not even an earlier one.
     Absent(Absence),
     /// The Secret was not fetched yet.
     Unknown,
@@ -135,14 +135,15 @@ impl fmt::Debug for Lookup<'_> {
 
 #[derive(Clone, PartialEq, Eq)]
 pub enum Rendered {
-    /// Every slot has a value or does not need one. The `MissingValue` reports a slot that was filled with the last
-    /// known value of a deleted key or Secret, or whose key does not exist.
+    /// Every slot has a value or does not need one. The `MissingValue` reports a slot that was filled with a last known
+    /// value, because the current one is gone or unreadable, or a slot whose key does not exist.
     Whole(Bytes, Option<MissingValue>),
     /// A Secret was not fetched yet.
     Waiting,
-    /// Some slots are unresolved because their Secret is missing or too large.
+    /// Some slots are unresolved, for example because their Secret is missing, unreadable or too large. The
+    /// `MissingValue` reports the first of them.
     Partial(Bytes, MissingValue),
-    /// The object cannot be served. The string is the error for the sidecar, in upstream's wording.
+    /// The object cannot be served. The string is the error message for the sidecar.
     Refused(String, MissingValue),
 }
 

@@ -18,8 +18,8 @@ use super::is_ready;
 
 /// The longest pause between two evictions.
 const PAUSE: Duration = Duration::from_mins(1);
-/// Within this time before its sidecar loses its connections, a pod is evicted even if that interrupts its app. The
-/// time is longer than a weekend.
+/// Within this time before its sidecar loses its connections, a pod may be evicted even if it is the only ready one of
+/// its app. The time is longer than a weekend.
 pub const LAST_DAYS: Duration = Duration::from_hours(3 * 24);
 
 /// The state of the CA that sentry publishes in the ConfigMap `dapr-trust-bundle`.

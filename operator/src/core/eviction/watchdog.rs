@@ -42,7 +42,7 @@ pub enum Verdict {
     /// The pod has a sidecar but neither label. It gets [`PATCHED`], so that later passes skip it.
     Label,
     Evict,
-    /// The pod lacks its sidecar, but an eviction would not help, because the replacement would have none either.
+    /// The pod lacks its sidecar, but is not evicted, because its replacement might get none either.
     Futile {
         why: String,
     },

@@ -41,8 +41,8 @@ pub struct Applied {
     object: Arc<rules::Object>,
 }
 
-/// Extracts the Dapr resource from an AdmissionReview. Returns `None` if there is nothing to check: the resource is too
-/// large, or its `spec`, `scopes` and `auth` are unchanged.
+/// Extracts the Dapr resource from an AdmissionReview. Returns `None` if there is nothing to check: the body has no
+/// readable Dapr resource, the resource is too large, or its `spec`, `scopes` and `auth` are unchanged.
 pub fn read(body: &[u8]) -> Option<Applied> {
     let Review { request } = serde_json::from_slice(body).ok()?;
     let [new, old] =

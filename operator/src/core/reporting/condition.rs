@@ -3,7 +3,8 @@
 //! Helm and Flux judge every resource with the library kstatus, which waits while `Ready` is `False` or `Unknown`, and
 //! while `status.observedGeneration` is out of date. So problems are reported in the condition `Valid`, which kstatus
 //! ignores, and the status has no `observedGeneration` outside its conditions. `Valid` comes first, because the columns
-//! of `kubectl get` read the first condition.
+//! of `kubectl get` read the first condition. A resource with an error has `Ready=False` only with
+//! [`StatusMode::Strict`].
 
 use std::borrow::Cow;
 
@@ -88,8 +89,8 @@ pub struct StoredStatus {
 }
 
 impl Status {
-    /// Builds the status from the resource's `problems`, which must be sorted worst first. `sidecars` is the number of
-    /// sidecars in its scope.
+    /// Builds the status from the resource's `problems`. The first of them gives the reason, and the message names the
+    /// first few. `sidecars` is the number of sidecars in its scope.
     pub fn new(mode: StatusMode, problems: &[Problem], checked: Checked, generation: i64, sidecars: usize) -> Self {
         let mut notes: Vec<&str> = problems.iter().take(NAMED).map(|problem| problem.note.as_str()).collect();
         notes.extend((problems.len() > NAMED).then_some("`kubectl dapr analyze` names further problems"));

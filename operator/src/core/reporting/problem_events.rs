@@ -1,6 +1,7 @@
-//! Decides which Kubernetes Events are created for the problems of Dapr resources. A problem gets one Event when it
-//! appears, and a resource gets one when its last problem is gone. Each namespace has a budget of Events, and new
-//! problems beyond it are reported later.
+//! Decides which Kubernetes Events are created for the problems of Dapr resources. Each problem that a resource's
+//! status names gets one Event when it appears, and the resource gets one when its last problem is gone. Each namespace
+//! has a budget of Events. Beyond it, the Events for new problems are deferred, and those for resolved ones are
+//! dropped.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

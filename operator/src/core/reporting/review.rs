@@ -60,7 +60,7 @@ pub struct Resource {
 pub struct Verdict {
     pub name: Name,
     pub manifest: Arc<Manifest>,
-    /// The resource's problems, worst first.
+    /// The resource's problems: first the one with serving it, if any, then the errors and the warnings of the rules.
     pub problems: Vec<Problem>,
     /// The status that the resource should have; `None` while one of its Secrets is still being fetched.
     pub status: Option<Status>,

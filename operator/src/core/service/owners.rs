@@ -1,10 +1,10 @@
 //! Decides which workload owns the Service `<app id>-dapr`, and whether that Service must be created, updated or
 //! deleted.
 //!
-//! Every Dapr-enabled workload *claims* the Service of its app id, and several may claim the same one. The current
-//! owner keeps the Service while it claims it, with one exception: a workload with replicas wins over one that is
-//! scaled to 0. If no claimant owns the Service, the oldest wins. The decision depends only on the workloads and on the
-//! owner named in the Service, so all replicas of the operator reach the same one.
+//! A Dapr-enabled workload with a valid app id and selector *claims* the Service of its app id, and several may claim
+//! the same one. A workload with replicas wins over one that is scaled to 0. Among equals, the current owner keeps the
+//! Service, or else the oldest wins. The decision depends only on the workloads and on the owner named in the Service,
+//! so all replicas of the operator reach the same one.
 //!
 //! A workload that becomes unreadable keeps its last claim.
 
@@ -284,8 +284,8 @@ fn action_for(present: Option<&Value>, winner: &Workload, claim: &Claim, mtls: M
 }
 
 /// Whether the workload no longer wants the Service: Dapr is disabled on it, or its app id changed. False for a
-/// workload that is being deleted, because garbage collection removes its Service, and for one with an invalid app
-/// id.
+/// workload that is being deleted, because garbage collection removes its Service, and for one with an invalid app id
+/// or selector.
 pub fn has_given_up(workload: &Workload, service: &ServiceKey) -> bool {
     match super::claim(workload) {
         Ok(None) => !workload.is_deleted,
