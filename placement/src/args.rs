@@ -1,4 +1,4 @@
-//! Flags and environment variables, with upstream's names and defaults.
+//! Placement's flags and environment variables. Those that upstream has too keep their names.
 
 use std::path::PathBuf;
 use std::time::Duration;

@@ -36,13 +36,13 @@ impl Diversion {
         self.was_seen.load(Ordering::Relaxed)
     }
 
-    /// Whether a diversion may still be in effect. Also true until DNS has answered for the first time.
+    /// Whether a diversion may still be in effect. Also true while `follow` has not found out yet.
     pub fn may_last(&self) -> bool {
         !self.is_over.load(Ordering::Relaxed)
     }
 
-    /// Polls both names with `resolve`. Returns when it finds no diversion, or when one has ended and has expired from
-    /// DNS caches.
+    /// Polls both names with `resolve`. Returns when they resolve to different addresses, or when one of them has had
+    /// no address for a minute. If it has seen a diversion, it first waits for that to expire from DNS caches.
     pub async fn follow<Answer: Future<Output = Vec<IpAddr>>>(&self, resolve: impl Fn(&'static str) -> Answer) {
         let mut until = Instant::now() + RETRY_PERIOD;
         while Instant::now() < until {

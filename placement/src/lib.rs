@@ -59,7 +59,7 @@ pub struct Placement {
     stale_dns: Arc<StaleDns>,
 }
 
-/// Runs until SIGTERM or SIGINT.
+/// Runs until SIGTERM or SIGINT, or until a task fails.
 pub async fn run(config: Config) -> Result<(), BoxError> {
     // The same log line as in upstream.
     tracing::info!("Starting Dapr Placement Service -- version {} -- commit {}", runtime::VERSION, runtime::commit());

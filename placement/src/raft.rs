@@ -171,8 +171,9 @@ impl Replica {
         raft::serve(routes, incoming, stop).await
     }
 
-    /// Transfers leadership to the most up-to-date member, and returns when another member leads or after a timeout. If
-    /// this is the last voter and upstream's placement is running, it first clears the tables.
+    /// Prepares the shutdown. If this replica leads, transfers leadership to the most up-to-date voter, and returns
+    /// when another member leads or after a timeout. If this is the last voter and upstream's placement is running, it
+    /// first clears the tables.
     pub async fn transfer_leadership(&self) {
         if self.node.status().voters == 1 && self.upstream.is_running() {
             self.clear_tables().await;

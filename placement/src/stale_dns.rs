@@ -37,7 +37,7 @@ pub struct StaleDns {
     sidecars: Sidecars,
     /// Whether sidecars that depend on DNS were still connected when the replica began to end its streams.
     left_sidecars: AtomicBool,
-    /// When another Raft member last joined, left or changed its address.
+    /// When another Raft member last joined, left or changed its address. Initially the start of this replica.
     changed: Mutex<Instant>,
 }
 
@@ -70,8 +70,8 @@ impl StaleDns {
     }
 
     /// Delays the shutdown until kube-proxy has removed this pod and, if connected sidecars depend on DNS, until the
-    /// caches are up to date. That takes at most [`DNS_CACHE`] in all. It does not wait for DNS if other replicas are
-    /// stopping too, because they may need this one to exit.
+    /// caches are up to date. That takes at most [`DNS_CACHE`] in all. It does not wait for DNS if this is the only
+    /// voter, or if other replicas are missing or stopping too, because they may need this one to exit.
     pub async fn outlast(&self) {
         let before = self.node.status();
         let is_worth_it = || {
