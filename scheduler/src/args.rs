@@ -1,4 +1,4 @@
-//! Flags and environment variables, with upstream's names and defaults.
+//! The scheduler's flags and environment variables. Those that upstream has too keep their names.
 
 pub(crate) mod quantity;
 

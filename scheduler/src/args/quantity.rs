@@ -1,6 +1,6 @@
 //! Sizes as Kubernetes quantities.
 
-/// Returns the number of bytes, rounded up. `None` if the text is no quantity.
+/// Returns the number of bytes, rounded up. `None` if the text is no quantity, or begins with a sign.
 pub fn parse(text: &str) -> Option<u64> {
     let is_size = text.starts_with(|c: char| c.is_ascii_digit() || c == '.');
     let bytes = literals::quantity::parse(text).ok().filter(|_| is_size)?.ceil();

@@ -12,13 +12,14 @@ use tonic::Status;
 
 /// Maximum size of a chunk in bytes, far below the size limit of a gRPC message.
 pub const CHUNK: usize = 512 << 10;
-/// How long a backup or restore waits for the other side to send or read the next chunk. A stalled backup keeps
-/// obsolete files on the leader's volume.
+/// How long the receiver of a backup waits for the next chunk, and the leader for a client to read one. A stalled
+/// backup keeps obsolete files on the leader's volume.
 pub const STALL_TIMEOUT: Duration = Duration::from_mins(1);
 /// Interval at which a blocked write calls its guard.
 const GUARD_INTERVAL: Duration = Duration::from_millis(100);
 
-/// A blocking writer that sends each write as one chunk, and returns once the stream has taken it.
+/// A blocking writer that sends each write as one chunk of at most [`CHUNK`] bytes, and returns once the stream has
+/// taken it.
 pub struct ChunkWriter {
     chunks: mpsc::Sender<BackupChunk>,
     taken: std::sync::mpsc::Receiver<()>,

@@ -1,5 +1,5 @@
-//! The commands `scheduler backup` and `scheduler restore`, and the start of `scheduler repair`.
-//! Their messages go to standard error.
+//! The commands `scheduler backup` and `scheduler restore`, and the start of `scheduler repair`. Their messages go to
+//! standard error, except for logged warnings, which go to standard output.
 
 use std::fs::File;
 use std::io::{self, IsTerminal as _, Seek as _, SeekFrom};
@@ -65,7 +65,8 @@ pub struct Restore {
 }
 
 impl Command {
-    /// The command that the first argument of the process names, if any. Exits after `--help` and an invalid flag.
+    /// The command that the first argument of the process names, if any. Exits the process after `--help` or an invalid
+    /// flag.
     pub fn of_process() -> Option<Self> {
         match std::env::args_os().nth(1)?.to_str()? {
             "backup" => Some(Self::Backup(parse("backup"))),

@@ -38,8 +38,8 @@ impl BackupService {
         BackupsServer::new(Self { leader })
     }
 
-    /// Waits until there is a leader. Returns a client for it, or `None` if this replica is the leader. Without
-    /// `may_forward`, waits until this replica leads.
+    /// Waits until there is a leader, and fails after `LEADER_WAIT_TIMEOUT`. Returns a client for it, or `None` if this
+    /// replica is the leader. Without `may_forward`, waits until this replica leads.
     async fn other_leader(&self, may_forward: bool) -> Result<Option<BackupsClient<Channel>>, Refusal> {
         let limit = Instant::now() + LEADER_WAIT_TIMEOUT;
         while !self.leader.jobs().leads() {
