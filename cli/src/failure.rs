@@ -9,7 +9,8 @@ const ADDING_THE_RIGHT: &str =
     " (the Helm value dapr_rbac.aggregateToEdit=true adds this right to the roles edit and admin)";
 
 /// The message of the innermost error in a chain, without the wrappers that libraries add. For a failure of the
-/// kubeconfig's credential command, it is a description that hides that command's credentials.
+/// kubeconfig's credential command, it is a description that omits that command's environment and standard output,
+/// which may contain credentials.
 pub fn root_cause(error: &(dyn std::error::Error + 'static)) -> String {
     let causes = || std::iter::successors(Some(error), |error| error.source());
     match causes().find_map(|cause| login_problem(cause.downcast_ref()?)) {

@@ -1,5 +1,6 @@
 //! Gathers the evidence from which `core::health` judges the health of apps: each sidecar's metadata, log and metrics,
-//! plus Events, Services and jobs. It changes nothing, and never queries a workflow's state store.
+//! plus Events, Services, jobs, the control plane's pods, and what `surroundings` looks up. It changes nothing, and
+//! never queries a workflow's state store.
 
 use std::collections::HashMap;
 use std::time::Duration;

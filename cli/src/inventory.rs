@@ -1,5 +1,6 @@
-//! Reads the cluster's objects into an `Inventory`, the input of the rules of `analyze`. A kind that cannot be read is
-//! reported as a `Gap` instead of failing the command.
+//! Reads the cluster's objects into an `Inventory`, the input of the rules of `analyze`. A failed read does not fail
+//! the command. It is reported as a `Gap`, except that Namespace objects and the Configuration `daprsystem` are just
+//! left out.
 
 use futures::StreamExt as _;
 use futures::future::join_all;

@@ -1,4 +1,5 @@
-//! Builds the Kubernetes client from the kubeconfig, the proxy variables and the connection flags, as kubectl does.
+//! Builds the Kubernetes client from the kubeconfig, the proxy variables and the connection flags, modelled on
+//! kubectl's rules.
 //!
 //! kube's own loader is not used. It compares `NO_PROXY` with the proxy's address instead of the API server's, and
 //! rejects entries that Go accepts.

@@ -38,7 +38,7 @@ const CONCURRENT: usize = 8;
 /// Kubernetes event.
 const POLL: Duration = Duration::from_secs(1);
 /// How often the app's health is evaluated during its rollout. That is rarer than the polling, because it reads the
-/// whole namespace.
+/// whole namespace. Once the rollout is complete or overdue, the health is evaluated at every poll.
 const JUDGE_EVERY: Duration = Duration::from_secs(10);
 
 pub struct Restarts<'a> {
@@ -192,7 +192,7 @@ impl Restarts<'_> {
     }
 
     /// Polls the rollout until it has succeeded or failed. Requests that fail are retried until the rollout has made no
-    /// progress for the time of `--wait`.
+    /// progress for the time of `--wait`, unless they are forbidden.
     async fn follow(&self, entry: &Entry, mut rollout: Rollout) -> Seen<Outcome> {
         let mut judged = Instant::now();
         loop {

@@ -51,7 +51,7 @@ pub async fn measure(cluster: &Cluster, pods: &[&Pod], interval: Duration, timeo
 }
 
 /// Makes the first scrape of a sidecar for judging its app's health. `None` if the pod is not ready, or has its metrics
-/// turned off.
+/// turned off. A failed scrape also gives `None` if the sidecar lacks the flag `--enable-metrics`.
 pub async fn read(cluster: &Cluster, pod: &Pod) -> Option<Seen<Reading>> {
     pod.running().filter(|_| pod.is_ready)?.metrics_port?;
     match control_plane::metrics(cluster, pod).await {

@@ -61,8 +61,8 @@ fn guarded(pages: Router, base: &str) -> Router {
     Router::new().nest(base, pages).layer(from_fn_with_state(Arc::from(base), guard))
 }
 
-/// Prints the secret URL, and serves the pages until the process ends. They show all namespaces, unless `--namespace`
-/// names one or the user may not list pods cluster-wide.
+/// Prints the secret URL, and serves the pages until the process ends. They are restricted to one namespace if
+/// `--namespace` names one or the user may not list pods cluster-wide, unless `--all-namespaces` is given.
 pub async fn serve(cluster: Cluster, flags: &Connection, port: u16) -> Result<()> {
     let all_pods = cluster.objects::<Pod>(None).try_listing().await;
     let is_narrow =

@@ -199,8 +199,9 @@ impl Reading<'_> {
         }
     }
 
-    /// Reads the histories of up to `HISTORIES` unfinished instances: first those with failing work, and then the
-    /// oldest. In a query for a single ID, the history is read even if the instance has ended.
+    /// Reads the histories of up to `HISTORIES` instances whose status was read and that have not ended: first those
+    /// with failing work, and then the oldest. In a query for a single ID, the history is read even if the instance has
+    /// ended.
     async fn read_histories(&mut self, hub: &Hub<'_>) {
         let is_single = self.query.id.is_some();
         self.instances.sort_by_cached_key(|one| (self.host.failed_attempts(&one.id) == 0, one.created));

@@ -39,8 +39,8 @@ pub struct Frame<'a> {
 }
 
 impl Frame<'_> {
-    /// The toolbar beside the title: the filter form, the time at which the data was read, and a link to pause the
-    /// reloading or to read a snapshot again.
+    /// The toolbar beside the title: the filter form on the pages of the menu, the time at which the data was read, and
+    /// a link to pause the reloading or to read a snapshot again.
     fn tools(&self, now: Timestamp) -> Markup {
         let options = self.options;
         let toggled = Options { paused: !options.paused, ..options.clone() }.query();

@@ -7,7 +7,7 @@ use crate::collection::escaped;
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct Options {
-    /// The search filter: words that a row must all contain, in any case.
+    /// The search filter: words that a row must all contain, ignoring case.
     pub q: String,
     /// The namespace to show; empty for all.
     pub namespace: String,

@@ -75,7 +75,7 @@ impl Column {
     }
 }
 
-/// Escapes a label, and shortens it with an ellipsis so that it fits into a box.
+/// Escapes the control characters in a label, and shortens it with an ellipsis so that it fits into a box.
 pub fn short(text: &str) -> String {
     let text = printable(text);
     if text.chars().count() > LETTERS { text.chars().take(LETTERS - 1).chain(['…']).collect() } else { text.into() }

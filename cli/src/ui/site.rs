@@ -46,8 +46,8 @@ impl Site {
         cluster
     }
 
-    /// Like `cluster`, but with the short default timeout of `check`. This is for data without which a page can still
-    /// be shown.
+    /// Like `cluster`, but with the short default timeout of `check`. This is for the overview, and for the health of
+    /// apps on other pages.
     pub fn briefly(&self) -> Cluster {
         self.cluster.within(self.timeout.unwrap_or(CHECK_TIME))
     }

@@ -1,5 +1,5 @@
-//! The web pages about workflows. Reading workflows puts load on the apps' state stores, so a page reads them only on
-//! its first visit and when the user clicks "Read again". Otherwise it shows the cached snapshot.
+//! The web pages about workflows. Reading workflows puts load on the apps' state stores, so a page reads them only if
+//! it has no cached snapshot, as on the first visit, or if the user clicks "Read again".
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -22,7 +22,8 @@ const TEXTS: [&str; 7] = ["annotations", "commonAnnotations", "commonLabels", "l
 pub struct Kustomization {
     /// The included resources: manifest files, and the folders of other kustomizations.
     pub resources: Vec<PathBuf>,
-    /// The files of patches and replacements; inline ones are not among them.
+    /// The files of patches and replacements. Every entry that is a plain string is taken for a path, even if it is an
+    /// inline patch.
     pub patches: Vec<PathBuf>,
     /// Whether this is a Kustomize component, which cannot be built on its own.
     pub is_component: bool,

@@ -2,7 +2,8 @@
 
 use std::path::{Component, Path, PathBuf};
 
-/// Resolves `.` and `..` lexically, without looking at the file system or following symbolic links.
+/// Resolves `.` and `..` lexically, without looking at the file system or following symbolic links. A `..` with no
+/// folder before it is dropped.
 pub fn clean(path: &Path) -> PathBuf {
     let mut clean = PathBuf::new();
     for part in path.components() {

@@ -10,8 +10,9 @@ use rules::hazard::{Hazard, opts_out};
 
 /// The annotation of a pod template with which kubectl and this plugin restart a workload.
 pub const RESTARTED_AT: &str = "kubectl.kubernetes.io/restartedAt";
-/// A second annotation of the pod template that only this plugin sets. A workload that is down after this plugin
-/// restarted it blocks all further restarts, and a tenant's own restart of a broken app must not have that effect.
+/// A second annotation of the pod template that only this plugin sets. For 24 hours after this plugin has restarted a
+/// workload, its lack of pods can block the restarts of other workloads. A tenant's own restart of a broken app must
+/// not have that effect.
 pub const RESTARTED_BY_PLUGIN: &str = "kubectl-dapr/restartedAt";
 
 #[derive(Clone, Debug)]

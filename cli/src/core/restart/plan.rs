@@ -37,8 +37,8 @@ pub enum Action {
     Skip,
     /// The dry run of a new pod failed, or showed that a restart would not bring a current sidecar.
     Blocked,
-    /// The workload is up to date, but has lacked available pods since this plugin restarted it. No other workload is
-    /// restarted then, because the same could happen to it.
+    /// The workload is up to date, but lacks available pods, and this plugin has restarted it within the last 24 hours.
+    /// No other workload of the plan is restarted then, because the same could happen to it.
     Unavailable,
 }
 
@@ -78,11 +78,11 @@ impl Entry {
         let is_down = target.controller.as_ref().is_some_and(|it| it.is_down_since_restart(facts.now));
         let (action, reason) = match (hazard, given) {
             (None, Err(why)) => (Action::Blocked, Some(why.clone())),
-            // A workload with a pinned sidecar image is listed even if nothing else is outdated, because upgrades do
-            // not change its image.
             (None, Ok(_)) if outdated.is_empty() && is_down => {
                 (Action::Unavailable, Some("it lacks pods since its restart; `kubectl dapr apps` tells why".into()))
             }
+            // A workload with a pinned sidecar image is listed even if nothing else is outdated, because upgrades do
+            // not change its image.
             (hazard, _) if outdated.is_empty() && hazard != Some(Hazard::Pinned) => return None,
             (Some(hazard), _) => (Action::Skip, Some(hazard.to_string())),
             (None, Ok(_)) => (Action::Restart, None),

@@ -65,7 +65,8 @@ impl Sidecar {
     }
 
     /// Describes the problem if the sidecar lacks one of the roots in `anchors`. An extra root that a rotation has
-    /// since removed does not count, because each rotation would then need two restarts.
+    /// since removed does not count, because each rotation would then need two restarts. `None` also if the sidecar has
+    /// no roots at all, or if `anchors` is empty.
     pub fn lack_of(&self, anchors: &[Certificate]) -> Option<String> {
         match Trust::of(&self.anchors, anchors)? {
             Trust::Current => None,

@@ -45,7 +45,7 @@ fn of_path(path: &str) -> Option<Peer> {
 }
 
 /// Determines the kind of a gRPC request from its method. `None` for the requests of other sidecars, of workflow
-/// workers, and of this plugin.
+/// workers and of this plugin, and for any other method of Dapr's API that matches no entry of `APIS`.
 fn of_method(method: &str) -> Option<Peer> {
     let kind = match method.trim_start_matches('/').split_once('/')? {
         ("TaskHubSidecarService", name) if !["StartInstance", "RaiseEvent"].contains(&name) => return None,

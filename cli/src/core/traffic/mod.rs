@@ -67,7 +67,8 @@ pub struct Flow {
 #[serde(rename_all = "camelCase")]
 pub struct Figures {
     pub requests_per_second: f64,
-    /// The fraction of requests that failed, from 0 to 1. `None` if there were no requests.
+    /// The fraction of requests that ended in an error, from 0 to 1. Refusals, such as the 404 of a called app, are not
+    /// errors. `None` if there were no requests.
     pub error_ratio: Option<f64>,
     pub p50_ms: Option<f64>,
     pub p95_ms: Option<f64>,

@@ -38,8 +38,8 @@ impl Reading {
         self.total.iter().any(|(peer, counts)| counts.errors > 0.0 || counts.refusals > 0.0 && peer.kind != Kind::Serve)
     }
 
-    /// Whether requests to some peer have succeeded in the past, but have only failed since the first scrape. That may
-    /// still be chance, so another scrape is worthwhile.
+    /// Whether requests to some peer have succeeded in the past, but have only failed since the first scrape, as judged
+    /// by `Counts::only_fails`. That may still be chance, so another scrape is worthwhile.
     pub fn is_in_doubt(&self) -> bool {
         self.recent
             .iter()

@@ -128,8 +128,9 @@ impl Host {
         work.map(|job| job.failed_attempts).max().unwrap_or_default()
     }
 
-    /// Finds a concurrency limit for this activity that is lower than the number of all the app's pending activities.
-    /// Returns the Configuration field of that limit, and its value.
+    /// Finds a concurrency limit for this activity that is lower than the number of all the app's pending activities. A
+    /// limit per sidecar is multiplied by the number of workers for this comparison. Returns the Configuration field of
+    /// that limit, and its configured value.
     pub fn exceeded_limit(&self, activity: &str) -> Option<(String, u64)> {
         let waiting = self.activities.values().map(Vec::len).sum::<usize>() as u64;
         let named = items(&self.limits["activityConcurrencyLimits"]).iter().find(|limit| limit["name"] == activity);

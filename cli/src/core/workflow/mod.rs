@@ -76,7 +76,7 @@ impl Workflows {
     }
 
     /// Marks each parent that waits for a stuck child as stuck too, with the child's cause, through `GENERATIONS`
-    /// levels.
+    /// levels. A parent that is suspended or already stuck keeps its own cause.
     pub fn blame_children(&mut self) {
         for _ in 0..GENERATIONS {
             let stuck = self.instances.iter().filter(|one| one.is_stuck());

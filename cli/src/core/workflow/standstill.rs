@@ -15,9 +15,9 @@ use crate::core::facts::log::Log;
 use crate::core::jobs::{JANITOR, Job};
 use crate::core::output::words::{count, span, when};
 
-/// The min number of consecutive failures before an instance counts as stuck. Fewer may be chance.
+/// The min number of consecutive failures that make an instance count as stuck. Fewer may be chance.
 const FAILURES: usize = 3;
-/// How long failures must have lasted before an instance counts as stuck. Their number alone is not enough, because
+/// How long failures must have lasted to make an instance count as stuck. Their number alone is not enough, because
 /// daprd 1.19 retries within 50 ms.
 const GRACE_PERIOD: SignedDuration = SignedDuration::from_secs(30);
 
@@ -149,8 +149,9 @@ impl<'a> Case<'a> {
         ))
     }
 
-    /// The cause if the instance's next turn keeps failing. A turn that cannot dispatch its activities is not saved in
-    /// the history, so only the sidecar's log names the app that it could not reach.
+    /// The cause if the instance's next turn keeps failing, or has failed at least once and needs an app without a
+    /// worker. A turn that cannot dispatch its activities is not saved in the history, so only the sidecar's log names
+    /// the app that it could not reach.
     fn failing_turn(&self) -> Option<Standstill> {
         let attempts = self.turns().iter().map(|job| job.failed_attempts as usize).max().filter(|most| *most >= 1)?;
         let mark = format!("Workflow actor '{}': execution", self.instance.id);
@@ -187,8 +188,9 @@ impl<'a> Case<'a> {
         self.open(Kind::Timer).find(|timer| timer.is_retry && failed.ended == last)
     }
 
-    /// Whether the workflow is still retrying these failed attempts, by a retry policy or in a loop. If it now pauses
-    /// at least three times as long as it ever did between attempts, it is assumed to have moved on.
+    /// Whether the workflow is still retrying these failed attempts, by a retry policy or in a loop. That is so if
+    /// another attempt or a backoff timer is open, or if the current pause is less than three times the longest pause
+    /// between these attempts.
     fn is_retried(&self, failed: &[&Step]) -> bool {
         let pauses = failed.windows(2).filter_map(|pair| Some(pair[0].began?.duration_since(pair[1].ended?)));
         let timers =
