@@ -8,8 +8,8 @@
 //! only while it has a *lease*, which a leader with a quorum renews.
 //!
 //! One namespace cannot delay the others for long: the size of messages and tables is bounded, so each input takes
-//! microseconds, and links and namespaces have their own shares of the input queues. Leases are checked before
-//! everything that can wait.
+//! little time, and links and namespaces have their own shares of the input queues. The periodic check of leases has
+//! priority over all inputs.
 //!
 //! | module | contains | runs on |
 //! |---|---|---|

@@ -1,9 +1,10 @@
 //! *Links*, over which followers forward the streams of their sidecars to the leader.
 //!
-//! A link is one bidirectional gRPC stream on the Raft port, and both sides prove the identity of their service. The
-//! follower first announces all its sidecar streams. It then forwards their messages, and keeps asking for the lease
-//! that lets it serve them. The leader sends *orders* (LOCK, UPDATE, UNLOCK); each is encoded once, and sent once for
-//! all streams of a follower. A new link starts with a new announcement and shares no state with an earlier one.
+//! A link is one bidirectional gRPC stream on the Raft port, and with mTLS both sides prove the identity of their
+//! service. The follower first announces all its sidecar streams. It then forwards their messages, and keeps asking for
+//! the lease that lets it serve them. The leader sends *orders* (LOCK, UPDATE, UNLOCK); each is encoded once, and sent
+//! once for all streams of a follower. A new link starts with a new announcement and shares no state with an earlier
+//! one.
 //!
 //! | part | side |
 //! |---|---|

@@ -1,13 +1,13 @@
 //! State machine of one namespace: events and the time go in, commands come out.
 //!
 //! It sends each new table of actor hosts to the sidecars in a *round* of LOCK, UPDATE and UNLOCK. An event only
-//! updates the state; [`Dissemination::step`] then advances the round as far as possible. Changes of hosts never
-//! interrupt a round. The table is computed when the last LOCK acknowledgement arrives, and sent to the sidecars after
-//! Raft has committed it. Later changes wait for the next round.
+//! updates the state; [`Dissemination::step`] then advances the round as far as possible. A host that joins or changes
+//! its actor types does not interrupt a round. The table is computed when the last LOCK acknowledgement arrives, and is
+//! normally sent to the sidecars only after Raft has committed it. Later changes wait for the next round.
 //!
 //! A new stream is *queued* until it is *admitted* to rounds. A *held* host has lost its stream, usually with its
-//! replica, and may still run actors by its last table. While any host is held, no other host gains actors, so that no
-//! actor runs on two hosts. Version numbers such as 1.16 are those of the sidecar, daprd.
+//! replica, and may still run actors by its last table. While any host is held, new tables add no hosts and no actor
+//! types, so that no other host takes over its actors. Version numbers such as 1.16 are those of the sidecar, daprd.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -70,7 +70,7 @@ pub struct Counts {
     pub admitted: usize,
     /// Admitted streams whose hosts have actor types.
     pub hosting: usize,
-    /// Streams that wait for their first table.
+    /// Streams that wait to be admitted to rounds.
     pub queued: usize,
     pub held: usize,
     /// Hosts that would gain actor types, but must wait because other hosts are held.
@@ -119,8 +119,8 @@ impl Dissemination {
         Self { version_floor: version, ..self }
     }
 
-    /// Starts no round before `until`, so that the sidecars that connect until then share the first round. Has no
-    /// effect with `--disseminate-coalesce-window`.
+    /// Delays the first round until `until`, so that the sidecars that connect until then share it. An urgent round,
+    /// for example for a locked sidecar, starts earlier. Has no effect with `--disseminate-coalesce-window`.
     #[must_use]
     pub fn gathering_until(mut self, until: Option<Moment>) -> Self {
         self.pacing.gather(until);

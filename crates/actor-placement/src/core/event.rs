@@ -34,7 +34,7 @@ pub enum Event {
     /// timeouts start later.
     Unwritten { streams: Vec<StreamId> },
     /// The sidecar closed the stream (half-close, cancel or reset), sent a message that was refused, or stopped reading
-    /// its orders.
+    /// its orders. A silent connection is reported so too if [`Cut`] does not apply to its sidecar.
     Closed { stream: StreamId },
     /// The stream has ended, and its sidecar may still run actors.
     Cut { stream: StreamId, cut: Cut },

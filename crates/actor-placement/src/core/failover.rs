@@ -3,13 +3,14 @@
 //! replica's record of its streams, and the leases that bound how long a cut-off replica or sidecar may act.
 //!
 //! Each replica announces to a new leader which orders (LOCK, UPDATE, UNLOCK) its streams got last. An unlocked stream
-//! with the current table continues undisturbed. Any other stream with a table is *stale*: its table may be outdated.
-//! It is queued until it gets the current table or the next one, and no host gains actors before that. A locked daprd
-//! 1.16 gets no second LOCK, only the UNLOCK that it still needs.
+//! with the current table continues undisturbed, unless a round is running. Any other stream with a table is *stale*:
+//! its table may be outdated. It is queued until it gets the current table or the next one, and no hosts or actor types
+//! are added before that. A locked daprd 1.16 gets no second LOCK, only the UNLOCK that it still needs.
 //!
 //! If a replica is lost while a table is being sent, its hosts may have that table or the previous one. The round is
-//! abandoned, and the next table is limited to what both have in common. A new leader does not know the previous table,
-//! so it waits until no host is held, or until a stream proves that all hosts installed the current one.
+//! abandoned, and the next table is limited to what both have in common. A new leader does not know the previous table.
+//! So unless Raft has recorded that all hosts installed the current one, it waits until no host is held, or until a
+//! stream proves that they did.
 
 pub mod renewals;
 pub mod replica_lease;
@@ -117,7 +118,7 @@ impl Dissemination {
     }
 
     /// Removes streams whose sidecars may still run actors, and holds their hosts for `time` or until they reconnect. A
-    /// host with a lease may be held longer.
+    /// host with a lease may be held longer. One that is not in the table, or that has another stream, is not held.
     pub(super) fn hold(&mut self, now: Moment, lost: &[StreamId], time: Duration) {
         let doubtful = lost.iter().any(|id| self.may_hold_either_table(*id));
         for id in lost.iter().copied() {

@@ -19,7 +19,8 @@ pub enum Violation {
         /// Version of the LOCK that the stream got.
         version: u64,
     },
-    /// A stream has the wrong table. Outside a round, all admitted streams must have the current one.
+    /// A stream has the wrong table. For example, between rounds and once the current table is settled, every admitted
+    /// stream must have it, unless its UNLOCK is deferred.
     #[error("{stream:?} holds table {held:?} instead of {version}")]
     OtherTable { stream: StreamId, held: Option<u64>, version: u64 },
     #[error("{stream:?} is queued and in a round")]

@@ -56,7 +56,8 @@ impl Limits {
         }
     }
 
-    /// How long a host is held in the table after its stream was cut in this way.
+    /// How long a host is held in the table after its stream was cut in this way. A host with a lease is held for at
+    /// least `Settings::leased_hold`.
     pub fn after(&self, cut: Cut) -> Duration {
         match cut {
             Cut::Broken => DRAIN,
@@ -83,7 +84,7 @@ pub struct Settings {
     /// Value of `--disseminate-coalesce-window`: the time after a round in which changes are collected for the next
     /// one. With zero, the delay adapts to the load.
     pub coalesce_window: Duration,
-    /// How long a host stays in the table after its replica was lost.
+    /// How long a host stays in the table after its replica was lost, if it does not reconnect. See also `leased_hold`.
     pub hold: Duration,
     /// Whether this replica gives sidecars a [lease](super::Renewals), so that they stop their actors by themselves
     /// when it goes silent.

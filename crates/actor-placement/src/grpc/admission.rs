@@ -135,8 +135,8 @@ impl PlacementService {
         Ok(response)
     }
 
-    /// Waits up to [`LEADER_WAIT_TIMEOUT`] until this replica may serve `protocol`, and either leads or has a lease
-    /// from the leader.
+    /// Waits up to [`LEADER_WAIT_TIMEOUT`] until this replica may serve `protocol`, and has a valid lease. A follower
+    /// gets that lease from the leader, and the leader has it while a quorum confirms its leadership.
     async fn require_leader(&self, protocol: Protocol) -> Result<(), Ending> {
         let (mut accepts, mut gate) = (self.hub.accepts(), self.hub.gate());
         let is_ready = async {

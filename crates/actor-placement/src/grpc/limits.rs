@@ -13,9 +13,9 @@ const STREAMS: u32 = 8;
 /// peer.
 const CONNECTIONS_PER_ADDRESS: usize = 8192;
 /// Maximum number of streams on all connections, not counting [`FREE_STREAMS`]. One namespace, or one address without
-/// mTLS, can use two thirds of them. A namespace also has a lower limit of its own, but that is checked only after a
-/// stream's first message. [`STREAMS`] cannot apply without mTLS, because a service mesh may put the streams of many
-/// sidecars on one connection.
+/// mTLS, can use two thirds of what the others leave free. A namespace also has a lower limit of its own, but that is
+/// checked only after a stream's first message. [`STREAMS`] cannot apply without mTLS, because a service mesh may put
+/// the streams of many sidecars on one connection.
 const ALL_STREAMS: usize = 49_152;
 /// Number of streams per connection that do not count against [`ALL_STREAMS`]. A sidecar needs no more than these.
 const FREE_STREAMS: usize = 2;

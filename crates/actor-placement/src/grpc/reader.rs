@@ -33,14 +33,14 @@ const FIRST_MESSAGE: Duration = Duration::from_secs(10);
 /// Capacity of the queue of accepted streams that wait for their reader task to be spawned.
 const BACKLOG: usize = 64;
 
-/// Rate limit of a stream, as the minimum average time between two messages. Sidecars send one a second, and four for
-/// each new table.
+/// Rate limit of a stream, as the minimum average time between two messages. daprd 1.16 sends one a second, and later
+/// versions send a few for each new table.
 const PACE: Duration = Duration::from_millis(50);
 /// Burst size of the rate limit: this many messages are read without delay before [`PACE`] applies.
 const AT_ONCE: u32 = 32;
 
-/// If a stream of the scheduler's protocol ends after its connection has been silent for this long, the sidecar did not
-/// close it. This is less than the server's keepalive needs to end a silent connection.
+/// If a stream of the scheduler's protocol ends after its connection has been silent for this long, it is assumed that
+/// the sidecar did not close it. This is less than the server's keepalive needs to end a silent connection.
 const SILENCE: Duration = Duration::from_secs(4);
 /// Like [`SILENCE`], for the placement service's protocol, whose keepalive can be set to end a connection after as
 /// little as 2 s.
@@ -65,8 +65,8 @@ impl Messages {
         }
     }
 
-    /// Classifies the end of the stream. Returns `Some` if the connection went silent or broke, so that the sidecar may
-    /// still run actors.
+    /// Classifies the end of the stream. Returns `Some` if the sidecar may still run actors: the connection went silent
+    /// or, with the scheduler's protocol only, broke.
     fn cut(&self, ending: &Ending) -> Option<Cut> {
         match self {
             Self::Rendezvous { last_read, .. } if last_read.elapsed() > SILENCE => Some(Cut::Silent),

@@ -19,8 +19,8 @@ use crate::core::{Cut, Event, Moment, StreamId, StreamState};
 use crate::metrics::OfReplica;
 use crate::status::{Ending, status};
 
-/// When a sidecar's acknowledgement times out, links that have been silent for this long are dropped first, because the
-/// follower may be at fault. Must be below the shortest timeout, that of LOCK.
+/// When a deadline of any namespace is due, links that have been silent for this long are dropped first, because a
+/// missing acknowledgement may be the follower's fault. Must be below the shortest timeout, that of LOCK.
 const QUIET: Duration = Duration::from_millis(700);
 
 pub(super) struct Followers {

@@ -96,7 +96,8 @@ impl HubHandle {
         NamespaceHandle { streams: self.streams.clone(), permits: self.permits.of(namespace) }
     }
 
-    /// Whether this replica accepts new streams: it leads, or has a valid lease from the leader.
+    /// Whether this replica accepts new streams, which it does while its lease is valid. A follower gets that lease
+    /// from the leader, and the leader has it while a quorum confirms its leadership.
     pub fn accepts(&self) -> watch::Receiver<bool> {
         self.accepts.clone()
     }
@@ -112,7 +113,8 @@ impl HubHandle {
         summaries.await.ok().flatten()
     }
 
-    /// Asks the hub which sidecars have lost their stream and not reconnected. Returns `None` on a follower.
+    /// Asks the hub which sidecars have lost their stream and not reconnected. Returns `None` on a follower, and during
+    /// shutdown.
     pub async fn absences(&self, request: ListAbsences) -> Option<AbsenceList> {
         let (reply, list) = oneshot::channel();
         self.send(Input::ListAbsences(request, reply)).await;

@@ -1,5 +1,5 @@
 //! The leader's state machines, one for each namespace, with their next deadlines and the total size of their tables of
-//! actor hosts. A panic in one state machine does not affect the others.
+//! actor hosts. In release builds, a panic in one state machine does not affect the others.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -23,8 +23,8 @@ const ENDS_ALONE: bool = cfg!(test) || !cfg!(debug_assertions);
 
 pub(super) struct Namespaces {
     context: Arc<Context>,
-    /// No namespace starts a round before this time, so that sidecars that connect together get their first table
-    /// together.
+    /// Namespaces delay their first round until this time unless it is urgent, so that sidecars that connect together
+    /// get their first table together.
     gathers_until: Option<Moment>,
     all: BTreeMap<Arc<str>, Namespace>,
     /// Estimated total size of the tables of all namespaces, in bytes.
@@ -35,7 +35,7 @@ pub(super) struct Namespaces {
 /// Sums over all namespaces, for metrics.
 #[derive(Debug, Default)]
 pub(super) struct Totals {
-    /// Streams that wait for their first table.
+    /// Streams that wait to be admitted to the rounds that send tables.
     pub queued: usize,
     /// *Held* hosts, which stay in a table although their stream was lost.
     pub held: usize,

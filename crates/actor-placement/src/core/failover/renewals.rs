@@ -176,8 +176,9 @@ impl<F: Clone> Renewals<F> {
         leased.of_leader.pop_front_if(|number| *number == leased.acknowledged).is_none()
     }
 
-    /// Removes a stream that its sidecar has closed. The sidecar does not say why. If the stream was young or had
-    /// missed renewals, its lease is assumed to have expired, and the host gets no new one for a while.
+    /// Removes a stream that its sidecar has closed. The sidecar does not say why. If the stream had got an order, and
+    /// was young or had missed renewals, its lease is assumed to have expired, and the host gets no new one for a
+    /// while.
     pub fn closed_by_sidecar(&mut self, now: Moment, stream: StreamId) {
         let Some(leased) = self.streams.remove(&stream).filter(|leased| leased.locked.is_some()) else { return };
         if leased.renewals < PROVEN_AFTER || leased.answered + UNANSWERED <= now {

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use crate::core::moment::Moment;
 
-/// Duration of a lease. Electing a new leader takes less time than this and [`GRACE`] together.
+/// Duration of a lease. Electing a new leader normally takes less time than this and [`GRACE`] together.
 pub const REPLICA_LEASE: Duration = Duration::from_secs(3);
 /// How long streams stay open after the lease has expired. The lease is checked four times a second, so they end within
 /// 3 s of the expiry.

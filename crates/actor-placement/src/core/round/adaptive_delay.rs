@@ -1,15 +1,16 @@
 //! Debounces changes of a namespace's table of actor hosts: decides how long they are collected before a *round* (LOCK,
 //! UPDATE, UNLOCK) sends the new table to the sidecars.
 //!
-//! In a quiet namespace the first change starts a round at once. During a burst the delay grows with every round, but
-//! ends early when no change arrives for half of it. The delay is also cut short so that a host that left stays in the
-//! table for at most [`DEPARTURE_BOUND`].
+//! In a quiet namespace the first change starts a round at once. During a burst the delay grows from round to round, up
+//! to 1 s, but ends early when no change arrives for half of it. The delay is also cut short with the aim of removing a
+//! host that left from the table within [`DEPARTURE_BOUND`].
 
 use std::time::Duration;
 
 use crate::core::moment::Moment;
 
-/// Longest time that a host stays in the table after it left, including the LOCK phase.
+/// Target for how long a host stays in the table after it left, including the LOCK phase. Slow sidecars or a round that
+/// is still running can make it longer.
 const DEPARTURE_BOUND: Duration = Duration::from_secs(1);
 /// A namespace without changes for this long is quiet.
 const QUIET: Duration = Duration::from_secs(1);

@@ -1,4 +1,5 @@
-//! Rate-limits the admission of *queued* streams, which are new and wait for their first table of actor hosts.
+//! Rate-limits how often *queued* streams, which wait for a table of actor hosts, are admitted between rounds. The
+//! start of a round admits them regardless of this limit.
 //!
 //! A client may open streams at any rate. In a large namespace, it takes milliseconds to find the streams that can be
 //! admitted and to encode the table for them, and other namespaces wait meanwhile. So admission runs in batches, and

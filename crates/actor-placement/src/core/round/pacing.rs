@@ -31,7 +31,8 @@ impl Pacing {
         !self.window.is_zero()
     }
 
-    /// Starts no round before `until`. Has no effect with `--disseminate-coalesce-window`.
+    /// Opens a window that ends at `until`, so that only a round that skips the window starts earlier. Has no effect
+    /// with `--disseminate-coalesce-window`.
     pub fn gather(&mut self, until: Option<Moment>) {
         self.window_end = until.filter(|_| !self.has_window());
     }

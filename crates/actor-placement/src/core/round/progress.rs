@@ -227,7 +227,8 @@ impl Dissemination {
     }
 
     /// Computes the next table and proposes it to Raft, after all LOCKs are acknowledged. Returns false if the round
-    /// must now wait for the commit.
+    /// must now wait for the commit. Instead of proposing, it abandons the round if no table is safe, or sends an
+    /// unreplicated table if Raft is still committing the previous one.
     fn propose_table(&mut self, now: Moment, out: &mut Vec<Command>) -> bool {
         if self.no_table_is_safe() {
             self.abandon_round();

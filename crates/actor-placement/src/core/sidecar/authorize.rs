@@ -1,5 +1,5 @@
-//! Checks every message of a sidecar: that its app id and namespace match its certificate, that it is within the size
-//! limits, and that it claims no actor type that is reserved for another app.
+//! Checks every message of a sidecar: that its app id and namespace match its certificate (with mTLS), that it is
+//! within the size limits, and that it claims no actor type that is reserved for another app.
 
 use identity::{AppId, Caller, Namespace, may_host};
 

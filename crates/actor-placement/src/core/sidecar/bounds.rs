@@ -41,7 +41,8 @@ pub struct Bounds {
     /// Maximum total size of the tables of all namespaces, in bytes. Each namespace may use at most two thirds of what
     /// the others leave free.
     pub all_table_bytes: usize,
-    /// Maximum bytes of changed hosts in one Raft record. A single host that is larger gets a record of its own.
+    /// Approximate maximum bytes of changed hosts in one Raft record. A single host that is larger gets a record of its
+    /// own.
     pub record_bytes: usize,
 }
 

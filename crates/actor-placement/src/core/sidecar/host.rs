@@ -116,7 +116,8 @@ pub struct Entry {
     pub port: i64,
     /// API level that the sidecar reported. It is not sent to sidecars, but `/placement/state` shows it.
     pub api_level: u32,
-    /// See [`Host::leased`]. Earlier releases of placement ignore this field.
+    /// Whether the host has a lease, as in [`Host::leased`]. A new leader holds such a host longer. Earlier releases of
+    /// placement ignore this field.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub leased: bool,
     /// Actor types, sorted and without duplicates; never empty.
@@ -137,7 +138,8 @@ impl Entry {
         })
     }
 
-    /// Keeps only the actor types that `before` has too; `None` if there are none.
+    /// Keeps only the actor types that `before` has too; `None` if there are none. All other fields are taken from
+    /// `before`.
     pub fn without_gains(&self, before: Option<&Self>) -> Option<Self> {
         let before = before?;
         let entities: Vec<_> =

@@ -133,9 +133,9 @@ impl Dissemination {
         streams.find_map(|s| s.host.entry()).or_else(|| self.holds.get(name).map(|h| h.entry.clone()))
     }
 
-    /// Whether hosts may gain actors now. They may not while a held host may still run those actors. Nor may they while
-    /// UNLOCKs are deferred until a daprd 1.16 has drained its calls, because the waits of successive rounds would then
-    /// add up for a 1.16 sidecar.
+    /// Whether hosts may join the table or gain actor types now. They may not while any host is held, because it may
+    /// still run the actors that they would get. Nor may they while UNLOCKs are deferred until a daprd 1.16 has drained
+    /// its calls, because the waits of successive rounds would then add up for a 1.16 sidecar.
     pub(in crate::core) fn may_grow(&self) -> bool {
         self.holds.is_empty() && self.unlocks.deferred().next().is_none()
     }
