@@ -1,5 +1,5 @@
-//! Collects the data for `sidecars`, `actors` and `describe app`. It queries the sidecars' metadata API, the operator
-//! and placement, all through port forwarding.
+//! Collects the data for `sidecars`, `actors` and `describe app`. It queries the sidecars' metadata API, the operator,
+//! placement and the scheduler, all through port forwarding.
 
 use std::collections::BTreeSet;
 

@@ -181,7 +181,8 @@ impl Cluster {
         Collection::new(self.client.clone(), self.deadline.clone(), resource, namespace)
     }
 
-    /// Lists the pods that have a sidecar or ask for one, sorted by namespace, app ID and name.
+    /// Lists the pods that have a sidecar or ask for one, sorted by namespace, app ID and name. Pods that have
+    /// terminated or are being deleted are left out.
     pub async fn app_pods(&self, namespace: Option<&str>) -> Seen<Vec<Pod>> {
         let mut pods = self.objects::<k8s::Pod>(namespace).mentioning_dapr().list(|pod| Pod::of_app(&pod)).await?;
         pods.sort_by(|a, b| (&a.namespace, &a.app_id, &a.name).cmp(&(&b.namespace, &b.app_id, &b.name)));
@@ -201,7 +202,7 @@ impl Cluster {
     }
 
     /// Reads the log of the pod's Dapr container, which is the sidecar or a control plane service. A short log is read
-    /// completely. Of a long one, only the beginning and the end are read.
+    /// completely. Of a long one, the beginning and the end are read, and sometimes a part from `LOG_EARLIER` ago.
     pub async fn log(&self, pod: &Pod, run: Run) -> Seen<Log> {
         let container = Some(pod.container.as_ref().ok_or(Unseen::Absent)?.name.clone());
         let all = LogParams { container, previous: run == Run::Former, timestamps: true, ..LogParams::default() };
@@ -221,8 +222,8 @@ impl Cluster {
         Ok(log)
     }
 
-    /// If the pod's Dapr container has exited, appends the log line that explains the exit to `pod.trouble`. Does
-    /// nothing if the log cannot be read.
+    /// If the pod's Dapr container is not ready after an exit, appends the log line that most likely explains the exit
+    /// to `pod.trouble`. Does nothing if the log cannot be read.
     pub async fn explain_exit(&self, pod: &mut Pod) {
         let Some(container) = pod.container.as_ref().filter(|container| container.has_exited) else { return };
         let log = self.log(pod, if container.is_running { Run::Former } else { Run::Last }).await.unwrap_or_default();

@@ -1,8 +1,8 @@
 //! Requests to the API server for the objects of one kind: get, paged list, create, dry run, replace and patch.
 //!
-//! Built-in kinds are parsed into their Rust types. An object is read as plain JSON only if the rules of `analyze`
-//! check it, or if it must be saved or compared unchanged. kube's `Api` is not used, because one object that cannot be
-//! parsed would fail its whole list.
+//! Built-in kinds are usually parsed into their Rust types. Plain JSON is used for Dapr's kinds, for objects that the
+//! rules of `analyze` check, and for those that must be saved or compared unchanged. kube's `Api` is not used, because
+//! one object that cannot be parsed would fail its whole list.
 
 use std::marker::PhantomData;
 
@@ -94,7 +94,7 @@ impl<K: DeserializeOwned> Collection<K> {
     }
 
     /// Lists all objects page by page, and collects the results for which `keep` returns `Some`. Objects that cannot be
-    /// parsed are skipped. Each further page renews the deadline.
+    /// parsed are skipped. Each further page renews the deadline, unless the user has fixed it with `--timeout`.
     pub async fn list<T>(self, keep: impl Fn(K) -> Option<T>) -> Seen<Vec<T>> {
         let (mut kept, mut selection) = (Vec::new(), self.selection.clone().limit(PAGE));
         loop {

@@ -70,8 +70,8 @@ fn scope<'a>(flags: &Connection, cluster: &'a Cluster) -> Option<&'a str> {
     (!flags.all_namespaces).then_some(&cluster.namespace)
 }
 
-/// For an empty result, prints a hint about `--all-namespaces`. Often the user's apps are just in another namespace
-/// than that of the context.
+/// If a single namespace was read and the result is empty, prints a hint about `--all-namespaces`. Often the user's
+/// apps are just in another namespace than that of the context.
 fn explain_emptiness(flags: &Connection, cluster: &Cluster, is_empty: bool) {
     if let Some(namespace) = scope(flags, cluster).filter(|_| is_empty) {
         eprintln!("note: only the namespace {} was read; --all-namespaces reads all", printable(namespace));

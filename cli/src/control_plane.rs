@@ -21,7 +21,8 @@ use crate::forward::Port;
 /// Kubernetes from replacing the pods.
 const HELD: &str = "dapr.io/update-strategy";
 
-/// Lists the pods of one control plane service, the ready ones first.
+/// Lists the pods of one control plane service, the ready ones first. Pods that have terminated or are being deleted
+/// are left out.
 pub async fn pods(cluster: &Cluster, role: Role) -> Seen<Vec<Pod>> {
     let labelled = cluster.own_objects().with_labels(&format!("app={}", role.workload()));
     let mut pods = labelled.list(|pod| Pod::read(&pod)).await?;

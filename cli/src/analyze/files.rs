@@ -50,7 +50,8 @@ pub enum Error {
 }
 
 impl Error {
-    /// Whether parsing failed at template syntax (`{{` or `{%`), so that the file is probably an unrendered template.
+    /// Whether parsing failed in or just after a line with template syntax (`{{` or `{%`), so that the file is probably
+    /// an unrendered template.
     pub fn is_of_template(&self) -> bool {
         matches!(self, Self::Explained(_, _, RENDER))
     }

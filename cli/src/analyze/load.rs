@@ -1,5 +1,6 @@
 //! Loads the paths given to `analyze` into inventories, the sets of objects on which the rules run. Objects for
-//! Kubernetes share one inventory, and each folder for `dapr run` gets its own. Notes on stderr list the skipped files.
+//! Kubernetes share one inventory, and each folder for `dapr run` gets its own. Notes on stderr name skipped input that
+//! the user may expect to be checked, such as templates and patches.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -73,7 +74,7 @@ fn note(verb: &str, noun: &str, paths: impl IntoIterator<Item = impl AsRef<Path>
 
 impl Loaded {
     /// Renders the charts and overlays, and adds the resulting objects. Their source files are removed from `found`, so
-    /// that they are not analyzed as well or reported as skipped.
+    /// that they are not analyzed as well or reported as skipped. A manifest that the user named explicitly stays.
     fn add_rendered(&mut self, found: &mut Found, values: &[String], namespace: &str, deadline: Instant) {
         let mut take = |shown: &Path, rendered: anyhow::Result<String>| {
             match rendered.and_then(|text| render::objects(shown, &text, namespace)) {

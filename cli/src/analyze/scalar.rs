@@ -1,5 +1,5 @@
-//! Decides whether an unquoted YAML scalar is null, a boolean, a number or a string. It follows kubectl, which reads
-//! YAML 1.1: `yes` and `off` are booleans, and `010` is octal for 8.
+//! Decides whether an unquoted YAML scalar is null, a boolean, a number or a string. The rules are modelled on kubectl,
+//! which reads YAML 1.1: `yes` and `off` are booleans, and `010` is octal for 8.
 
 use serde_json::{Number, Value};
 

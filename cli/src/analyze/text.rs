@@ -1,4 +1,5 @@
-//! Findings as text. The first line of each has the form of a compiler's message, so that editors can jump to it.
+//! Findings as text. A finding in a file begins with its position, like a compiler's message, so that editors can jump
+//! to it.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};

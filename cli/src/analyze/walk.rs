@@ -1,5 +1,5 @@
-//! Walks the paths given to `analyze`, and classifies each file as a manifest, chart, kustomization, template or
-//! invalid file. Scripts and Markdown pages are searched for commands that show whether a folder is for `dapr run`.
+//! Walks the paths given to `analyze`, and picks out the manifests, charts, kustomizations, templates and invalid
+//! files. Scripts and Markdown pages are searched for commands that show whether a folder is for `dapr run`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -30,7 +30,7 @@ pub struct Found {
     pub templates: BTreeMap<PathBuf, PathBuf>,
     /// Files that are skipped because they are not valid YAML and do not mention `dapr.io`.
     pub invalid: Vec<PathBuf>,
-    /// One error for each file or folder that could not be read or parsed.
+    /// The errors of files and folders that could not be read or parsed, except for those in `templates` and `invalid`.
     pub errors: Vec<Error>,
     /// The `.dapr` folders that were skipped. Hidden folders are read only if the user names them.
     pub hidden: Vec<PathBuf>,
@@ -91,7 +91,8 @@ impl Walk<'_> {
         }
     }
 
-    /// Adds a file that the user named explicitly. Such a file is never skipped.
+    /// Adds a file that the user named explicitly. If it cannot be parsed, that is an error: it is not skipped as a
+    /// template or an invalid file.
     fn add_named(&mut self, shown: &Path, path: PathBuf, text: &str) -> Result<(), Error> {
         let parsed = files::parse(&name(shown), text, self.namespace)?;
         self.found.has_objects |= parsed.has_objects;

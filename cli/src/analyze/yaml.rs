@@ -1,5 +1,5 @@
-//! Parses YAML and JSON the way kubectl does, into JSON values with the line and column of each. Fixed limits on depth,
-//! size and alias expansion bound the memory that a file can take.
+//! Parses YAML and JSON, by rules modelled on kubectl's, into JSON values with the line and column of each. Fixed
+//! limits on depth, size and alias expansion bound the memory that a file can take.
 //!
 //! Error messages never quote the input, because it may be a Secret.
 

@@ -110,8 +110,8 @@ pub fn saved_ca(secret: &Value) -> Result<Value, BackupError> {
     Ok(portable(secret))
 }
 
-/// Copies the Secret without the metadata that ties it to a cluster, and without annotations that are commands for
-/// sentry. Its labels and Helm's annotations stay, so that a Helm release of the same name adopts it.
+/// Copies the Secret without the metadata that ties it to a cluster. Its labels and Helm's annotations stay, so that a
+/// Helm release of the same name adopts it. All other annotations are dropped, because some are commands for sentry.
 pub fn portable(secret: &Value) -> Value {
     let mut annotations = secret["metadata"]["annotations"].as_object().cloned().unwrap_or_default();
     annotations.retain(|key, _| key.starts_with("meta.helm.sh/") || key.starts_with("helm.sh/"));
@@ -120,7 +120,7 @@ pub fn portable(secret: &Value) -> Value {
 }
 
 /// Decides how to restore the `saved` Secret, given the one that is `stored` in the cluster. Fails if the saved issuer
-/// has expired and would not be renewed.
+/// is unreadable, or if it would have to be written although it has expired and would not be renewed.
 pub fn ca_step(saved: &Value, stored: Option<&Value>, now: Timestamp) -> Result<CaStep, BackupError> {
     let end = issuer_end(saved).ok_or(BackupError::NoIssuer)?;
     // An expired issuer is acceptable if it comes from an external authority, because sentry then has that authority

@@ -41,7 +41,8 @@ pub struct Job {
     pub actor: Option<String>,
     pub name: String,
     pub schedule: Option<String>,
-    /// The time of the next tick that is not finished yet. `None` if the schedule cannot be parsed.
+    /// The time of the next tick that is not finished yet. `None` if the schedule cannot be parsed, or has no further
+    /// tick.
     pub due: Option<Timestamp>,
     pub late: bool,
     /// Whether `due` is too early to judge lateness by. daprd dates the steps of a workflow back to the workflow's

@@ -1,4 +1,5 @@
-//! Chooses the proxy for the API server by the rules of Go, which kubectl follows.
+//! Chooses the proxy for the API server from environment variables. The rules are modelled on those of Go, which
+//! kubectl follows.
 
 use std::net::IpAddr;
 
@@ -11,8 +12,8 @@ pub fn url(text: &str, scheme: &str) -> Option<Uri> {
 }
 
 /// The proxy for `server` according to `HTTPS_PROXY` and `NO_PROXY`, or `None` for a direct connection. `variable`
-/// looks up an environment variable. A server without TLS is always reached directly, because the client can use a
-/// proxy only as a tunnel.
+/// looks up an environment variable. `localhost` and loopback addresses are always reached directly. So is a server
+/// without TLS, because the client can use a proxy only as a tunnel.
 pub fn of_environment(server: &Uri, variable: impl Fn(&str) -> Option<String>) -> Option<String> {
     let either = |names: [&str; 2]| names.into_iter().filter_map(&variable).find(|value| !value.is_empty());
     let host = server.host()?.trim_matches(['[', ']']).to_ascii_lowercase();

@@ -26,7 +26,8 @@ pub struct Manifest {
     pub path: PathBuf,
     /// The path as the user gave it.
     pub shown: PathBuf,
-    /// Whether the user named this file itself, rather than a folder above it. Such a file is never skipped.
+    /// Whether the user named this file itself, rather than a folder above it. Such a file is analyzed even if it is a
+    /// Kustomize patch, or is also rendered as part of an overlay.
     pub is_named: bool,
     pub objects: Vec<Object>,
 }
@@ -98,8 +99,9 @@ impl Layout {
     /// Decides for each manifest, in order, whether it is for Kubernetes or for `dapr run`. With `guesses`, weak hints
     /// such as folder names count too.
     ///
-    /// A repository with some folders for `dapr run` may have more than are recognized. So in such a repository, a
-    /// folder without any sign of Kubernetes is classified as uncertain.
+    /// A repository with some folders for `dapr run` may have more than are recognized. So in such a repository, and
+    /// only with `guesses`, the other files in folders without any sign of Kubernetes are classified as uncertain. That
+    /// does not apply to a file that the user has named, or whose usage the user has stated.
     pub fn usages(&self, manifests: &[Manifest], guesses: bool) -> Vec<Usage> {
         let resources = self.resources();
         let folders = |test: &dyn Fn(&Manifest) -> bool| -> BTreeSet<&Path> {

@@ -66,7 +66,7 @@ pub fn lease(facts: &Facts) -> Option<Verdict> {
     Some(Verdict::ok(notes.iter().fold("on".to_owned(), |text, note| format!("{text}; note: {note}"))))
 }
 
-/// A note if a replica has stopped giving leases to some sidecars, because theirs expired although they were renewed.
+/// A note if a replica has stopped giving leases to some sidecars, because their leases expired despite being renewed.
 fn withdrawal_note(service: &Service) -> Option<String> {
     let replicas = service.metrics().filter(|(_, metrics)| metrics.sum(WITHDRAWN) > Some(0.0));
     let names: Vec<_> = replicas.map(|(pod, _)| &pod.name).collect();

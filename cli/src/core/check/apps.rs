@@ -42,8 +42,8 @@ pub fn broken(apps: &Apps, now: Timestamp) -> impl Iterator<Item = (String, Verd
     })
 }
 
-/// One row for each thing that fails now, such as a Component. A fault that affects only one app is left out, because
-/// that app has a row of its own.
+/// One row for each thing that fails now, such as a Component, up to `ROWS` rows. A fault that affects only one app is
+/// left out, because that app has a row of its own.
 pub fn failures(apps: &Apps) -> impl Iterator<Item = (String, Verdict)> {
     apps.failures.iter().filter(|one| !one.cause.is_fault || one.app_ids.len() > 1).take(ROWS).map(|one| {
         let what =

@@ -23,7 +23,8 @@ const MOVING: &str = "docs/external-issuer.md#moving-between-roots";
 /// The metric with the seconds for which sentry can still sign without a renewal of its issuer. Sentry exports it only
 /// while its issuer comes from an external authority.
 const REMAINING: &str = "dapr_sentry_issuer_remaining_seconds";
-/// The metric with the seconds until such an issuer is due for renewal. It is negative once that time has passed.
+/// The metric with the seconds until an issuer from an external authority is due for renewal. It is negative once that
+/// time has passed.
 const RENEWAL: &str = "dapr_sentry_issuer_renewal_seconds";
 /// How long after its due time a renewal counts as overdue.
 const RENEWAL_GRACE: SignedDuration = SignedDuration::from_mins(1);

@@ -43,6 +43,7 @@ impl Definition {
 }
 
 /// Compares two OpenAPI schemas recursively, and adds to `lacking` the path of each field that only `released` has.
+/// Parts in which `installed` preserves unknown fields are skipped.
 fn compare(released: &Value, installed: &Value, path: &str, lacking: &mut Vec<String>) {
     if installed["x-kubernetes-preserve-unknown-fields"] == true {
         return;

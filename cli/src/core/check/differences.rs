@@ -119,8 +119,8 @@ fn late_annotation(apps: &[&k8s::Pod]) -> Option<Verdict> {
     Some(Verdict::warning(message, "set dapr_sidecar_injector.webhookOnlyAnnotatedPods=false", DIFFERENCES))
 }
 
-/// Warns of pods with a native sidecar and several containers. The containers will wait for the sidecar to start, which
-/// deadlocks if the sidecar needs one of them.
+/// Warns of pods with a native sidecar and several containers, unless an annotation sets the threshold of its startup
+/// probe. The containers will wait for the sidecar to start, which deadlocks if the sidecar needs one of them.
 fn native_sidecars(apps: &[&k8s::Pod]) -> Option<Verdict> {
     let threshold = key::STARTUP_THRESHOLD.key;
     let pods = named(apps, |pod, spec| {
@@ -134,8 +134,8 @@ fn native_sidecars(apps: &[&k8s::Pod]) -> Option<Verdict> {
     ))
 }
 
-/// Warns if several workloads share an app ID. The app's Service will stay with one of them, whereas upstream points it
-/// to the one that changed last.
+/// Warns if several Deployments or StatefulSets share an app ID. The app's Service will stay with one of them, whereas
+/// upstream points it to the one that changed last.
 fn shared_app_ids(apps: &[&k8s::Pod]) -> Option<Verdict> {
     let mut workloads = BTreeMap::<_, BTreeSet<&str>>::new();
     for pod in apps.iter().filter(|pod| is_enabled(pod)) {
@@ -195,8 +195,8 @@ fn entry_point(apps: &[&k8s::Pod]) -> Option<Verdict> {
     Some(Verdict::warning(message, "give each toleration of these pods a key", DIFFERENCES))
 }
 
-/// Warns of Linux pods whose sidecar uses `SSL_CERT_DIR`. It will no longer be allowed to run as root or to write to
-/// its image.
+/// Warns of pods that select Linux nodes and whose sidecar uses `SSL_CERT_DIR`. That sidecar will no longer be allowed
+/// to run as root or to write to its image.
 fn security_context(apps: &[&k8s::Pod]) -> Option<Verdict> {
     let pods = named(apps, |_, spec| brings_certificates(spec) && is_for_linux(spec))?;
     let message = format!("SSL_CERT_DIR will no longer let the sidecars of {pods} run as root or write to their image");
@@ -262,7 +262,8 @@ fn container(pod: &k8s::Pod) -> Option<&k8s::Container> {
     pod.spec.as_ref()?.containers.iter().find(|container| container.name.starts_with("dapr-"))
 }
 
-/// Warns if control plane pods reach the API server through `HTTPS_PROXY`, which this control plane ignores.
+/// Warns if control plane pods set `HTTPS_PROXY` without `NO_PROXY`, and so reach the API server through a proxy. This
+/// control plane ignores these variables.
 fn proxy(services: &[&k8s::Pod]) -> Option<Verdict> {
     let pods = named(services, |pod, _| {
         let variables = container(pod).and_then(|container| container.env.as_deref()).unwrap_or_default();
@@ -273,7 +274,8 @@ fn proxy(services: &[&k8s::Pod]) -> Option<Verdict> {
     Some(Verdict::warning(message, "allow them a direct connection", DIFFERENCES))
 }
 
-/// Warns if the control plane's images come from a registry mirror, which needs another Helm value with this chart.
+/// Warns if the control plane's images come from neither GitHub's registry nor Docker Hub. Such a mirror needs another
+/// Helm value with this chart.
 fn mirror(services: &[&k8s::Pod]) -> Option<Verdict> {
     let is_public = |image: &&str| ["ghcr.io/", "docker.io/", "daprio/"].iter().any(|start| image.starts_with(start));
     let image = services.iter().filter_map(|pod| container(pod)?.image.as_deref()).find(|image| !is_public(image))?;

@@ -15,7 +15,8 @@ use crate::core::facts::role::{PLACES_ACTORS, Role};
 use crate::core::facts::seen::Seen;
 use crate::core::facts::service::Service;
 
-/// Everything that `check` has read from the cluster. The checks are computed from these facts alone.
+/// What both `check` and `check --pre` read from the cluster. The health of the apps and the prerequisites of an
+/// installation are gathered separately.
 #[derive(Clone, Debug)]
 pub struct Facts {
     pub now: Timestamp,
@@ -45,7 +46,7 @@ pub struct Facts {
     pub hooks: Vec<Job>,
     /// The chart's warnings about the Helm values, as Helm's notes show them; empty if they cannot be read.
     pub chart_warnings: String,
-    /// The pods of all apps.
+    /// The pods of the apps, in all namespaces or in the one that `--namespace` names.
     pub pods: Seen<Vec<Pod>>,
     /// The objects for which `analyze` finds an error.
     pub faulty_objects: Seen<Vec<String>>,

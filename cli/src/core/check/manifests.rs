@@ -73,8 +73,8 @@ impl Manifests {
         self.pod(role)?.container?.flag(name).map(String::from)
     }
 
-    /// Returns the row ID and the result for each change that would harm running pods, or a single ok row if there is
-    /// none.
+    /// Returns the row ID and the result for each risky change that is found, or a single ok row if there is none. If
+    /// the pods or EndpointSlices could not be read, there is a single row with the status unknown.
     pub(super) fn changes(&self, facts: &Facts) -> Vec<(&'static str, Verdict)> {
         if let Err(reason) = facts.pods.as_ref().and(facts.endpoint_slices.as_ref()) {
             return vec![("manifests", Verdict::unknown(reason))];

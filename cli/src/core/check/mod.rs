@@ -84,7 +84,7 @@ impl Report {
         report
     }
 
-    /// Adds a row about all apps, and one for each that is broken.
+    /// Adds a row about all apps, and a limited number of rows for things that fail now and for broken apps.
     pub fn with_apps(mut self, apps: &Apps, now: Timestamp) -> Self {
         self.add(apps::ALL, apps::all(apps));
         apps::failures(apps).chain(apps::broken(apps, now)).for_each(|(id, verdict)| self.add(&id, verdict));
@@ -225,7 +225,7 @@ impl Report {
         out + "\n" + &colours.paint(&summary.text, summary.tone) + "\n"
     }
 
-    /// The rows that are not about a single app or a single failure of apps. The IDs of those contain a slash.
+    /// All rows except those about one app or one thing that fails, which are recognized by a slash in their ID.
     fn general(&self) -> impl Iterator<Item = &Row> {
         self.checks.iter().filter(|row| !row.id.contains('/'))
     }

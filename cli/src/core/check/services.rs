@@ -102,7 +102,7 @@ pub fn versions(facts: &Facts) -> Verdict {
     })
 }
 
-/// Notes the replicas that use over 80 % of their limit of connections, memory or open files, which more sidecars would
+/// Notes the replicas that use over 80 % of their limit of connections, memory or open files, which more sidecars may
 /// exceed. `None` if there are none.
 pub fn capacity(facts: &Facts) -> Option<Verdict> {
     let (mut near, mut fixes) = (Vec::new(), BTreeSet::new());

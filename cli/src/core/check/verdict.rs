@@ -1,5 +1,4 @@
-//! The result of one check of the command `check`: a status, a message, and for a problem its fix and a link to the
-//! manual.
+//! The result of one check of the command `check`: a status, a message, and optionally a fix and a link to the manual.
 
 use serde::Serialize;
 

@@ -109,7 +109,7 @@ pub fn is_settling(facts: &Facts) -> bool {
     verdicts.into_iter().any(|(role, verdict)| verdict.status == Status::Failed && has_new_pod(role))
 }
 
-/// Before an install, fails if the injector's webhook already exists for a control plane in another namespace. A
+/// Before an install, fails if the injector's webhook already exists, and names the namespace that it points to. A
 /// cluster can have only one control plane, because the webhooks are cluster-scoped.
 pub fn other_control_plane(facts: &Facts) -> Option<Verdict> {
     let webhook = facts.injector_webhook.as_ref().ok()?.webhooks.iter().flatten().next();

@@ -13,7 +13,8 @@ pub use self::page::view;
 use crate::core::output::view::{Cell, Tone};
 use crate::core::output::words;
 
-/// A root or issuer certificate gets a warning if it expires within this time.
+/// A root or issuer certificate gets a warning if it expires within this time. For an issuer from an external
+/// authority, `check` judges the renewals instead.
 pub const RENEWAL_TIME: SignedDuration = SignedDuration::from_hours(30 * 24);
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -65,7 +66,8 @@ impl Certificate {
         })
     }
 
-    /// Parses the certificates in PEM text. Blocks that are not valid certificates are skipped.
+    /// Parses the certificates in PEM text. Blocks that are not valid certificates are skipped, but malformed PEM makes
+    /// the whole result empty.
     pub fn from_pem(pem: &[u8]) -> Vec<Self> {
         let blocks = pem::parse_many(pem).unwrap_or_default();
         blocks.iter().filter_map(|block| Self::from_der(block.contents())).collect()
@@ -110,8 +112,8 @@ impl RetiredRoots {
     }
 }
 
-/// The issuer's certificate chain in the Secret `dapr-trust-bundle`. Its key is `issuer.crt` as sentry writes it, or
-/// `tls.crt` as cert-manager does.
+/// The issuer's certificate chain in the Secret `dapr-trust-bundle`. It is read from the entry `issuer.crt`, which
+/// sentry writes, or else from `tls.crt`, which cert-manager writes.
 pub fn issuer_chain(secret: &Secret) -> Option<Vec<Certificate>> {
     ["issuer.crt", "tls.crt"].into_iter().find_map(|key| in_secret(secret, key))
 }

@@ -44,7 +44,7 @@ impl Event {
 }
 
 /// Builds a table of the Events that pass `is_wanted`, newest first. It includes only Events about an app, a Dapr
-/// resource or the control plane.
+/// resource or the control plane. Any object whose name begins with `dapr-` counts as part of the control plane.
 pub fn view(events: &Seen<Vec<Event>>, survey: &Survey, is_wanted: impl Fn(&Event) -> bool, now: Timestamp) -> Block {
     let events = match events {
         Ok(events) => events,

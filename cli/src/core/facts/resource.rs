@@ -33,7 +33,7 @@ pub struct Resource {
     /// For a Subscription, its topic and pub/sub.
     #[serde(flatten)]
     pub topic: Option<Topic>,
-    /// The app IDs to which the resource is restricted. If empty, all apps of the namespace get it.
+    /// The app IDs to which the resource is restricted. If empty, all apps of the namespace may use it.
     pub scopes: Vec<String>,
 }
 

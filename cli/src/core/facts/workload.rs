@@ -17,7 +17,8 @@ pub struct Workload {
     pub kind: Kind,
     pub name: String,
     pub app_id: String,
-    /// The number of pods that should be running now.
+    /// The number of pods that should be running now. An active Job counts as 1, whatever its parallelism, and a
+    /// CronJob as 0.
     pub wanted: usize,
     /// Whether fewer pods exist than `wanted`, counting both ready and unready ones.
     pub lacks_pods: bool,
@@ -35,9 +36,9 @@ pub struct Workload {
 }
 
 impl Workload {
-    /// Extracts the facts of a workload. `None` for other kinds, and for a workload that does not use Dapr or is being
-    /// deleted. `errors` are the findings of the severity error, which reveal a workload whose Dapr annotations are
-    /// wrong.
+    /// Extracts the facts of a workload. `None` for other kinds, for a workload that does not use Dapr or is being
+    /// deleted, and for a StatefulSet without an app ID. `errors` are the findings of the severity error, which reveal
+    /// a workload whose Dapr annotations are wrong.
     pub fn read(object: &Object, errors: &[&Finding]) -> Option<Self> {
         let (json, kind) = (object.json(), object.kind());
         let (spec, status) = (&json["spec"], &json["status"]);

@@ -22,8 +22,8 @@ pub struct Cause {
     /// The name of the Component that has failed, if the cause is about one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub component: Option<String>,
-    /// Names what fails now, such as "the Component store". Causes of different apps with the same text are reported as
-    /// one failure.
+    /// Names what fails now, such as "the Component store". Causes with the same text in different apps of a namespace
+    /// are reported as one failure.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failing: Option<String>,
     /// The targets of the failing requests, such as Components, topics or other apps.

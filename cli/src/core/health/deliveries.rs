@@ -12,7 +12,7 @@ use crate::core::facts::log::{Line, Log};
 use crate::core::traffic::{Kind, Peer};
 
 /// Substrings that identify daprd's log lines about message deliveries. Those lines include the app's response, which
-/// may be private, so only its status code is ever shown.
+/// may be private, so the causes about deliveries show only its status code.
 pub const LINES: [&str; 4] = ["pub/sub event", "subscribed message", "bulk subscribe event", "rocessing Kafka message"];
 const REASON: &str = "MessagesRefused";
 

@@ -1,5 +1,6 @@
 //! The input for judging the health of apps, apart from the pods, workloads and resources in the `Survey`: the
-//! sidecars' answers, Events, Services and jobs.
+//! sidecars' answers, Events, Services, jobs, the state of the control plane, and other objects that may explain a
+//! failure.
 
 use std::collections::HashMap;
 
@@ -63,7 +64,7 @@ impl Answers {
         self.log.iter().flat_map(Log::failures).filter_map(|line| line.component.as_deref())
     }
 
-    /// Whether anything has failed since the sidecar started.
+    /// Whether the sidecar has counted a failed request since it started, or a Component has logged a failure.
     pub fn has_failures(&self) -> bool {
         self.reading().is_some_and(Reading::has_failures) || self.complaining().next().is_some()
     }

@@ -58,8 +58,9 @@ fn list(app: &Subject<'_>) -> String {
     format!("kubectl dapr jobs --namespace {} --app {}", app.namespace, app.id)
 }
 
-/// The cause if a job or reminder has failed at least `ATTEMPTS` times in a row. For a reminder it is only a note,
-/// because one failing actor or workflow says little about the app.
+/// The cause if a job or reminder has failed at least `ATTEMPTS` times in a row, although the app has a ready pod. For
+/// a job it is a fault once the tick has been due for a minute. For a reminder it is only a note, because one failing
+/// actor or workflow says little about the app.
 fn failing(app: &Subject<'_>) -> Option<Cause> {
     let jobs: Vec<&&Job> = app.jobs.iter().filter(|job| job.failed_attempts >= ATTEMPTS && app.ready() > 0).collect();
     let job = jobs.iter().find(|job| job.actor.is_none()).or(jobs.first())?;

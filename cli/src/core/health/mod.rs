@@ -48,7 +48,7 @@ pub enum Health {
     Down,
     /// The app has a fault, although a pod is ready.
     Degraded,
-    /// No pod is ready yet.
+    /// No fault was found, but no pod is ready yet.
     Starting,
     /// No fault was found, but not everything about the app's pods could be read.
     Unknown,
@@ -70,7 +70,8 @@ pub struct AppHealth {
     pub pods: usize,
     pub workloads: Vec<String>,
     pub sidecar_versions: Vec<String>,
-    /// The app's faults, followed by its notes. A fault that may explain the others comes first.
+    /// The app's faults, followed by its notes. Faults of its workloads and pods come first, because they may explain
+    /// the others.
     pub causes: Vec<Cause>,
     /// Sentences about what could not be read from the app's sidecars.
     pub not_known: Vec<String>,

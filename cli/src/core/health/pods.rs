@@ -36,8 +36,8 @@ fn of_workload(app: &Subject<'_>, workload: &Workload) -> Option<Cause> {
     let event = app.event(&workload.name, |event| event.reason == "FailedCreate" && workload.lacks_pods);
     let told = workload.refusal.as_ref().map(|(message, since)| (message, *since));
     if let Some((message, since)) = told.or(event.map(|event| (&event.message, event.first))) {
-        // An exhausted quota may be intended, as the cap for an autoscaler or for a queue of Jobs. It is then only a
-        // note.
+        // An exhausted quota may be intended, as the cap for an autoscaler or for a queue of Jobs. So it is only a note
+        // for a Job, or while the app has a ready pod.
         let is_meant = message.contains("exceeded quota") && (app.ready() > 0 || workload.kind == Kind::Job);
         return Some(refusal(workload, message, since).only_if(!is_meant));
     }
@@ -88,7 +88,7 @@ fn of_pod<'a>(app: &Subject<'a>, pod: &'a Pod) -> Option<Cause> {
         && app.event(&pod.name, |event| event.reason != "FailedScheduling").is_none();
     let time = if prepares { ROLLOUT } else { GRACE }.saturating_add(pod.start_time);
     let is_stuck = app.ready() == 0 && app.has_lasted(pod.since, time);
-    // The pods of a Job may legitimately queue for a node, so a Job's unscheduled or unready pod is no fault.
+    // The pods of a Job may legitimately queue for a node, so for them `NoNode` and `PodNotReady` are only notes.
     let is_missed = is_stuck && pod.job.is_none();
     let waiting_sidecar = || {
         let running = app.sidecar(pod).filter(|sidecar| !sidecar.daprd.is_ready)?;
@@ -131,8 +131,8 @@ fn of_pod<'a>(app: &Subject<'a>, pod: &'a Pod) -> Option<Cause> {
 }
 
 /// The cause if a container of the app has restarted within the last five minutes. This catches a crash loop even while
-/// the container is ready between its exits. It is only a note once the current run has lasted 30 s longer than the
-/// previous one.
+/// the container is ready between its exits. It is a fault only after three or more restarts, if the previous run
+/// failed within five minutes, and until the current run has lasted 30 s longer than that one.
 fn restarts(app: &Subject<'_>, pod: &Pod) -> Option<Cause> {
     let Restarted { container, restarts, exit, started } =
         pod.restarted.as_ref().filter(|it| !app.has_lasted(Some(it.started), RECENT))?;
@@ -154,8 +154,8 @@ fn restarts(app: &Subject<'_>, pod: &Pod) -> Option<Cause> {
     Some(Cause::fault("AppExited", message, fix).only_if(goes_on && (exit.code != 0 || probe.is_some())))
 }
 
-/// The fault for a container that cannot be created, because its image, a Secret or a ConfigMap is missing. `describe`
-/// is the `kubectl describe` command that serves as the default fix.
+/// The fault for a container that cannot be created, for example because its image, a Secret or a ConfigMap is missing.
+/// `describe` is the `kubectl describe` command that serves as the default fix.
 fn cannot_run(obstacle: &Obstacle, is_sidecar: bool, describe: &str) -> Cause {
     let message = obstacle.to_string();
     let (reason, fix) = match (message.contains("Image"), is_sidecar) {

@@ -1,8 +1,9 @@
 //! Judges whether an app's requests succeed now, from its sidecars' counters and logs, whatever the cause of a failure.
 //!
-//! Failures are a fault only if no such request succeeds, and independent evidence confirms them: the log has shown
-//! them for a minute, the counters were watched for a minute, or the target is known to be unable to answer. Otherwise
-//! they are a note.
+//! Failing requests to a target are a fault only if none succeeds at present, where successful reads of state are
+//! disregarded unless reads fail too. Further evidence must also confirm the failure: the log has shown it for a
+//! minute, the counters were watched for a minute, or the target is known to be unable to answer. Otherwise it is at
+//! most a note. Pub/sub messages to the app are judged by the rules of the module `deliveries` instead.
 
 use std::collections::BTreeMap;
 
@@ -179,8 +180,9 @@ fn logged(app: &Subject<'_>, sidecar: Running<'_>, component: &Resource) -> Opti
     })
 }
 
-/// A note about the most frequent error that keeps repeating in the sidecar's log, unless it comes from a Component or
-/// a cause in `told` already quotes it.
+/// A note about the most frequent error that keeps repeating in the sidecar's log. Lines of Components, debug lines and
+/// those that match `TOLD_ELSEWHERE` are not counted. If a cause in `told` already quotes that error, there is no note,
+/// not even about another error.
 fn repeated(app: &Subject<'_>, sidecar: Running<'_>, told: &[Cause]) -> Option<Cause> {
     let mut kinds = BTreeMap::<Vec<_>, Vec<_>>::new();
     for line in failures(sidecar).filter(|it| it.component.is_none() && !it.is_debug() && !it.has_any(&TOLD_ELSEWHERE))

@@ -141,7 +141,7 @@ pub fn component(app: &Subject<'_>, line: &Line) -> Cause {
 }
 
 /// The cause if daprd hangs while it loads Components. It loads them one by one, and logs each name only afterwards, so
-/// the message lists all Components that are not logged yet.
+/// any Component that is not logged yet may be the one that hangs.
 fn loading(app: &Subject<'_>, log: &Log) -> Option<Cause> {
     log.standing(&["Loading components"], &["All outstanding components processed"])?;
     let is_loaded = |name: &&String| log.last(&[&format!("Component loaded: {name} (")]).is_some();

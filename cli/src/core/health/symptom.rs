@@ -1,5 +1,5 @@
-//! Two kinds of evidence for failing requests. A `Symptom` comes from a sidecar's counters, which are scraped at least
-//! twice to see what fails now. A `Streak` is a run of log lines about one ongoing failure.
+//! Two kinds of evidence for failing requests. A `Symptom` comes from a sidecar's counters, which are scraped again if
+//! they show failures, to see what fails now. A `Streak` is a run of log lines about one ongoing failure.
 
 use jiff::{SignedDuration, Timestamp};
 
@@ -9,8 +9,8 @@ use crate::core::traffic::{Counts, Kind, Peer, Reading};
 
 /// The min number of failures that is not dismissed as chance.
 pub const FAILURES: u8 = 3;
-/// The max gap between two log lines of the same failure. If the last line is older than this, the failure counts as
-/// over.
+/// The usual max gap between two log lines of the same failure, and between its last line and now. A longer gap ends a
+/// `Streak`.
 pub const PAUSE: SignedDuration = SignedDuration::from_secs(75);
 
 /// How many of the requests to a peer fail.
@@ -125,8 +125,8 @@ impl<'a> Streak<'a> {
         self.0.iter().any(|line| line.has_any(parts))
     }
 
-    /// The text of the newest line for a message. Credentials are masked, and an app's response body is cut off,
-    /// because it may be private.
+    /// The text of the newest line for a message. Credentials are masked, and the text after a known marker of an app's
+    /// response, such as `body:`, is cut off, because it may be private.
     pub fn words(&self) -> Option<String> {
         let answers = ["body:", "error from actor service:"];
         let message = answers

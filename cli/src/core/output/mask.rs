@@ -1,5 +1,6 @@
 //! Masks credentials in text from logs, Events and errors before it is shown. This is needed because Components quote
-//! their connection strings in error messages. Credentials are recognized by their form, with regular expressions.
+//! their connection strings in error messages. Credentials are recognized by their form, with regular expressions, so
+//! one in an unknown form is missed.
 
 use std::sync::LazyLock;
 
@@ -73,8 +74,8 @@ fn hide(text: &str, pattern: &Regex) -> String {
     masked + &text[at..]
 }
 
-/// Prepares untrusted text for display: replaces each credential with `***`, joins the text into one line, and
-/// truncates it to 500 characters.
+/// Prepares untrusted text for display: replaces each recognized credential with `***`, joins the text into one line,
+/// and truncates it to 500 characters.
 pub fn quote(text: &str) -> String {
     let masked =
         PATTERNS.iter().fold(text.chars().take(SEARCHED).collect(), |text: String, pattern| hide(&text, pattern));

@@ -104,7 +104,8 @@ pub fn mentioned(folder: &Path, script: &str) -> Vec<PathBuf> {
     paths
 }
 
-/// The files and folders that a script in `folder` applies to a cluster.
+/// The files and folders that a script in `folder` passes to `kubectl apply`. Only the first `-f` or `--filename` of
+/// each line is read.
 pub fn applied(folder: &Path, script: &str) -> Vec<PathBuf> {
     let lines = script.lines().filter(|line| line.contains("kubectl ") && line.contains(" apply "));
     let paths = lines.filter_map(|line| words(line).skip_while(|word| !matches!(*word, "-f" | "--filename")).nth(1));
