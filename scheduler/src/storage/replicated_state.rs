@@ -108,12 +108,13 @@ impl ReplicatedState {
         self.is_complete
     }
 
-    /// Number of upstream's jobs that the takeover left out as unusable.
+    /// Number of upstream's jobs that the takeover left out as unusable. Only store format 2 records it; otherwise it
+    /// is 0.
     pub fn omitted(&self) -> u64 {
         self.omitted
     }
 
-    /// Returns a function that serves the dispatcher's reads of due jobs from a snapshot.
+    /// Returns a function that serves the dispatcher's reads of due jobs from a read-only view of the current jobs.
     ///
     /// It finds no jobs until the takeover from upstream's scheduler has ended. An interrupted takeover starts again,
     /// and would bring back jobs that had already been delivered.

@@ -19,7 +19,7 @@ const FASTEST_DISK: u64 = 400 << 20;
 const SHORTEST_INTERVAL: Duration = Duration::from_millis(100);
 const LONGEST_INTERVAL: Duration = Duration::from_secs(1);
 /// While space is short, a checkpoint is written each time the jobs have shrunk by more than this many bytes, or the
-/// last job was deleted.
+/// last job was deleted. That needs store format 2, and enough room for the checkpoint itself.
 const DELETED: usize = 1 << 20;
 
 pub async fn run(replica: Replica, jobs: JobStore, stop: CancellationToken) -> Result<(), BoxError> {

@@ -33,7 +33,7 @@ pub(super) struct EtcdStore {
     pub index: u64,
     leases: BTreeSet<i64>,
     /// The active alarms, as member id and alarm type, for example for a lack of disk space. While there is one, etcd
-    /// refuses writes.
+    /// refuses puts and new leases, but still deletes keys.
     alarms: BTreeSet<(u64, i32)>,
 }
 

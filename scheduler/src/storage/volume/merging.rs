@@ -15,15 +15,15 @@ use super::tree::{Merging, Tree};
 
 /// Target size of a merged file, in bytes.
 const FILE_SIZE: u64 = 16 << 20;
-/// All files are merged when they take 25 % more than the live rows need, plus this many bytes.
+/// A merge of all files is due when they take 25 % more than the live rows need, plus this many bytes.
 const GARBAGE: u64 = 16 << 20;
 /// Replaces `GARBAGE` while disk space is short. The threshold is then a sixteenth more than the live rows need, plus
 /// this many bytes.
 const GARBAGE_WHEN_SHORT: u64 = 1 << 20;
-/// Upper bound on the bytes that merging one level writes.
+/// The most bytes that merging one level is assumed to write, when checking whether it fits on the volume.
 const LEVEL_STEP: u64 = 768 << 20;
-/// Number of unmerged checkpoint files in level 0 at which all files are merged. They pile up when there is no room to
-/// merge a level.
+/// Number of unmerged checkpoint files in level 0 at which a merge of all files is due. They pile up when there is no
+/// room to merge a level.
 const MANY_UNMERGED: usize = 16;
 
 impl Tree {

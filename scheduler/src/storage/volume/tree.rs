@@ -313,9 +313,11 @@ pub struct Merging {
     pub(super) is_requested: bool,
     /// Whether a merge of all files is running.
     pub(super) is_rewriting: bool,
-    /// Size in bytes of the live rows at the last checkpoint. `None` before the first checkpoint of this process.
+    /// Size in bytes of the live rows, as the last write to this tree gave it. `None` until this process has written to
+    /// the tree.
     pub(super) live: Option<u64>,
-    /// Bytes by which the files exceeded `live` right after the last merge of all files. This overhead is not garbage.
+    /// Bytes by which the files exceeded `live` right after the last merge of all files, capped at four times `live`.
+    /// This overhead is not garbage.
     pub(super) excess: u64,
 }
 
