@@ -1,6 +1,6 @@
-//! The audit log: one line for each issued certificate and each refusal.
+//! The audit log: one line for each certificate that a caller gets, and lines for refusals.
 //!
-//! Anybody can cause refusals, so the number of lines for each address is limited.
+//! Anybody can cause refusals, so their lines are rate-limited per client address.
 
 use std::net::IpAddr;
 

@@ -100,15 +100,15 @@ impl BundleReconciler {
         Self { store, options, metrics, events, rotation: None, last_rotation: StoredRotation::default() }
     }
 
-    /// Makes the reconciler also carry out root rotations, after each read of the store.
+    /// Makes the reconciler also carry out root rotations, between its polls of the store.
     #[must_use]
     pub fn rotating(self, rotation: Rotation) -> Self {
         Self { rotation: Some(rotation), ..self }
     }
 
     /// Loads the stored bundle at startup, or creates and stores one. Failed requests to the API server are retried a
-    /// few times. With an external authority, it also waits for an expired issuer to be renewed. All other errors are
-    /// final.
+    /// few times. With an external authority, it also waits up to two minutes for the first issuer, or for the renewal
+    /// of an expired one. All other errors are final.
     pub async fn load_or_create(&self) -> Result<Bundle, ReconcileError> {
         if self.options.external.is_none() {
             return self.first_bundle().await;
@@ -156,7 +156,7 @@ impl BundleReconciler {
             let in_use = issuer.bundle();
             let reconciled = tokio::select! {
                 biased;
-                // Cancelling is safe, because each write is a single request.
+                // Cancelling is safe, because each write takes effect as a whole or not at all.
                 () = stop.cancelled() => return Ok(()),
                 reconciled = self.reconcile(Some(&in_use)) => reconciled,
             };
@@ -247,8 +247,9 @@ impl BundleReconciler {
         self.events.report(Severity::Warning, "TrustBundleUnusable", message);
     }
 
-    /// Reads and writes the store until it holds a valid bundle, repairs the ConfigMap, and returns that bundle.
-    /// `in_use` is the bundle that this replica signs with, or `None` at startup.
+    /// Returns the stored bundle, after creating or restoring it if it is missing, and after repairing the ConfigMap.
+    /// Fails if the stored material is incomplete or invalid. `in_use` is the bundle that this replica signs with, or
+    /// `None` at startup.
     async fn reconcile(&self, in_use: Option<&Bundle>) -> Result<Reconciled, ReconcileError> {
         let (mut wait, mut conflicts) = (None::<Wait>, 0);
         while conflicts < MAX_CONFLICTS {
@@ -318,8 +319,8 @@ impl BundleReconciler {
         Ok(action)
     }
 
-    /// Updates the ConfigMap to match the Secret. If the API server refuses the write, that is only logged: the bundle
-    /// itself is valid, and the next poll tries again.
+    /// Updates the ConfigMap to match the Secret. A write conflict or a missing ConfigMap is an error. Any other
+    /// failure is only logged: the bundle itself is valid, and the next poll tries again.
     async fn repair_copy(&self, read: Read) -> Result<(), StoreError> {
         match self.store.write_copy(&wanted_copy(&read.snapshot), read.revision).await {
             Ok(()) => tracing::info!("public copy of the trust bundle updated"),

@@ -1,8 +1,8 @@
 //! Looks up pods and Configurations, first in a watch cache and then in the API server.
 //!
-//! Only pods with the injector's label are watched, so neither traffic nor memory grows with other pods. If the cache
-//! lacks an object or is stale, the API server is asked. If sentry has no permission to list, every lookup goes to the
-//! API server.
+//! The cache holds only pods with the injector's label, so neither its traffic nor its memory grows with other pods.
+//! (During a root rotation, a separate [`AnchorWatch`] watches all pods.) If the cache lacks an object or is stale, the
+//! API server is asked. If sentry has no permission to list, every lookup goes to the API server.
 
 mod anchor_watch;
 mod anchors;
@@ -100,7 +100,7 @@ impl ClusterCache {
     }
 
     /// The earliest time, from `now` on, at which an injected sidecar stops trusting the roots with these key digests,
-    /// because its own copies of them expire. In Unix seconds; `None` if there is no such sidecar.
+    /// because its own copies of them expire. In Unix seconds; `None` if the cache has no such sidecar.
     pub fn next_end_of_trust(&self, keys: &[CertificateId], now: i64) -> Option<i64> {
         self.pods
             .all(|pods| pods.filter_map(|(_, (_, roots))| roots.trust_until(keys)).filter(|end| *end >= now).min())?

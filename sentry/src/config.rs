@@ -53,7 +53,8 @@ pub enum Mode {
 /// Timing of root rotations, in seconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RotationConfig {
-    /// How long before its expiry a CA that sentry created is rotated automatically; 0 for never.
+    /// How long before its expiry a CA that sentry created is rotated automatically; 0 for never. At most a third of
+    /// the issuer's lifetime is used.
     pub before: i64,
     /// Time for a new root to reach all replicas and services.
     pub settle: i64,

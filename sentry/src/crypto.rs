@@ -1,4 +1,5 @@
-//! Signatures, new keys and serial numbers. All of them need random numbers, which `core` must not use.
+//! Signatures, new keys and serial numbers. They are outside `core` because it must not use random numbers, which most
+//! of them need.
 
 use aws_lc_rs::error::Unspecified;
 use aws_lc_rs::rand::{SecureRandom, SystemRandom};
@@ -53,7 +54,8 @@ fn sign(key: &PrivateKey, message: &[u8]) -> Result<Vec<u8>, CryptoError> {
     .map_err(failed("sign"))
 }
 
-/// Signs the header and claims of a JWT. Fails if `algorithm` does not suit the type of the key.
+/// Signs the header and claims of a JWT. Fails if `algorithm` and the key belong to different families (RSA, ECDSA,
+/// Ed25519). The caller must ensure that an ECDSA key has the algorithm's curve.
 pub fn sign_jws(key: &PrivateKey, algorithm: Algorithm, input: &[u8]) -> Result<Vec<u8>, CryptoError> {
     match (&key.pair, algorithm) {
         (Pair::Rsa(pair), Algorithm::Rs(_) | Algorithm::Ps(_)) => {

@@ -144,7 +144,8 @@ impl ExternalIssuer {
     }
 
     /// Claims the attempt with a conditional write, asks the authority once, and stores the issuer or the failure. Does
-    /// nothing while another replica holds the claim, or during the backoff after a failure.
+    /// nothing while an earlier claim lasts. It also does nothing during the backoff after a failure, unless this is
+    /// the first attempt of the process or the user has given the command `renew`.
     pub async fn attempt(&self, read: Read) -> Result<(), StoreError> {
         let (mut record, now) = (IssuerRecord::of(&read.snapshot), self.options.clock.now());
         let is_commanded = read.snapshot.rotation.command.as_deref() == Some(RENEW);

@@ -1,5 +1,5 @@
 //! The handler of the gRPC method `SignCertificate`: authenticates the caller, checks its request, and signs. Each
-//! result is written to the audit log and counted in the metrics.
+//! result is counted in the metrics, and goes to the audit log, which rate-limits refusals.
 
 use std::net::{IpAddr, Ipv6Addr};
 use std::sync::Arc;

@@ -14,7 +14,7 @@
 //! | `sentry.readiness` | health targets | caches | `/healthz` | stop |
 //! | `sentry.health`, `sentry.metrics` | admin endpoints | probes | – | stop |
 //!
-//! [`core`] makes all decisions, without I/O and clock.
+//! [`core`] decides about certificates, tokens and the trust bundle, without I/O and without reading a clock.
 
 #![allow(missing_docs, reason = "no other service uses this library")]
 #![allow(clippy::missing_panics_doc, reason = "each expect states the invariant that makes it impossible")]

@@ -82,7 +82,7 @@ pub struct Metrics {
     pub leaving: Gauge,
     /// 1 if the root should be replaced but cannot be, for this reason.
     pub rotation_blocked: Family<Reason, Gauge>,
-    /// Requests that the server rejected before they reached the handler.
+    /// Requests that got no answer from the handler, because the server rejected them, or evicted them under overload.
     pub turned_away: Family<Reason, Counter>,
     pub freshness: Freshness,
     pub renewal: RenewalMetrics,

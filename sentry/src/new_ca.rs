@@ -12,7 +12,7 @@ use crate::core::keys::{PrivateKey, pem_block};
 use crate::core::rotation::Successor;
 use crate::crypto::{self, CryptoError};
 
-/// Lifetime of a new root and its issuer.
+/// Lifetime of the first root and its issuer, and the time by which a rotation's new CA outlasts the old one.
 const CA_LIFETIME_SECS: i64 = 365 * 24 * 3600;
 
 /// Creates an Ed25519 root, whose key is discarded, and an Ed25519 issuer.

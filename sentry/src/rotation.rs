@@ -1,6 +1,6 @@
 //! Carries out root rotations: counts the pods that trust only the old root, creates the new CA, writes each step and
-//! reports it. [`crate::core::rotation`] decides the steps. [`crate::bundle_reconciler`] calls this module whenever it
-//! has read the store.
+//! reports it. [`crate::core::rotation`] decides the steps. [`crate::bundle_reconciler`] calls this module after a poll
+//! that found a valid bundle and an up-to-date ConfigMap.
 
 mod report;
 
@@ -172,8 +172,9 @@ impl Rotation {
         Ok(Checked::Written)
     }
 
-    /// Sets the expiry metrics to the earliest deadline that needs a user's action: the expiry of an old root
-    /// certificate that pods still depend on, or of the CAs above an external issuer.
+    /// Updates the expiry metrics of the root and the issuer. If a deadline that needs a user's action comes earlier,
+    /// they show that instead: the expiry of an old root certificate that pods still depend on, or of the CAs above an
+    /// external issuer.
     fn show_earliest_end(&self, view: View<'_>, plan: &Plan) {
         let x509 = view.bundle;
         let held_until = match &self.options.sidecars {

@@ -1,6 +1,6 @@
 //! Stores the trust bundle in a Secret and a ConfigMap, or in files in standalone mode. Writes use optimistic
-//! concurrency: a read returns a snapshot and its revision, and a write fails with `Conflict` if the store has changed
-//! since that revision.
+//! concurrency: a read returns a snapshot and its revision, and a write fails with `Conflict` if its target (the
+//! Secret, the ConfigMap or the files) has changed since that revision.
 
 mod error;
 mod files;
@@ -28,7 +28,7 @@ impl Store {
     /// How often the store is read.
     pub fn poll_interval(&self) -> Duration {
         match self {
-            // Polling is cheap: its two GET requests cost less than a health probe.
+            // Polling is cheap: each read is two GET requests.
             Self::Kubernetes(_) => Duration::from_secs(10),
             Self::Files(_) => Duration::from_secs(1),
         }
@@ -49,8 +49,8 @@ impl Store {
         }
     }
 
-    /// Stores `next` if nothing has changed since `revision`. The ConfigMap with the public part is written separately,
-    /// by [`Store::write_copy`].
+    /// Stores `next` in the Secret or the files, unless they have changed since `revision`. The ConfigMap with the
+    /// public part is written separately, by [`Store::write_copy`].
     pub async fn write(&self, next: &Snapshot, revision: Revision) -> Result<(), StoreError> {
         match (self, revision) {
             (Self::Kubernetes(store), Revision::Kubernetes(objects)) => store.write(next, *objects).await,

@@ -179,7 +179,7 @@ fn duration(field: &'static str, text: Option<&str>, default: Duration) -> Resul
     parsed.to_std().ok_or_else(|| ConfigurationError::Duration { field, reason: format!("{text} is negative") })
 }
 
-/// Expands `$NAME` and `${NAME}` like Go's `os.ExpandEnv`. Unknown names become empty.
+/// Expands `$NAME` and `${NAME}`. As in Go's `os.ExpandEnv`, unknown names become empty.
 fn expand(text: &str, environment: impl Fn(&str) -> Option<String>) -> String {
     let mut expanded = String::with_capacity(text.len());
     let mut rest = text;

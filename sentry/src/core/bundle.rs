@@ -1,9 +1,8 @@
 //! The trust bundle: the CA material that sentry signs with. Its X.509 part consists of the trust anchors (root
 //! certificates), the issuer's chain and the issuer's key. Its optional JWT part is the key that signs tokens.
 //!
-//! Loading validates the material, with the checks in the same order as upstream's sentry, and parses everything that
-//! signing needs. So an [`X509Bundle`] is known to have a matching key and a chain to one of its anchors. `Debug` does
-//! not print the key.
+//! Loading validates the material, and parses everything that signing needs. So an [`X509Bundle`] is known to have a
+//! matching key and a chain to one of its anchors. `Debug` does not print the key.
 //!
 //! [`snapshot`] has the stored form of the bundle, and [`reconcile`] decides what a replica does if that differs from
 //! the bundle that it uses.
@@ -27,7 +26,7 @@ use lineage::Lineage;
 #[derive(Debug, PartialEq)]
 pub struct Bundle {
     pub x509: X509Bundle,
-    /// `None` if no JWT key is stored.
+    /// `None` unless both a JWT key and its key set are stored.
     pub jwt: Option<JwtBundle>,
 }
 
@@ -142,8 +141,8 @@ impl X509Bundle {
         &self.signer
     }
 
-    /// When the first certificate on the path from the issuer to a root expires, in Unix seconds. If there are several
-    /// paths, the one that lasts longest counts.
+    /// The earliest NotAfter on the path from the issuer to a root, including both, in Unix seconds. If there are
+    /// several paths, the one that lasts longest counts.
     pub fn chain_not_after(&self) -> i64 {
         self.chain_not_after
     }

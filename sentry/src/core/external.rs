@@ -9,7 +9,9 @@
 //! | the next issuer of a move that waits for pods to restart, below the same root | replaces that next issuer |
 //!
 //! A move begins only while no rotation is in progress, so that replicas with different settings cannot keep undoing
-//! each other's work. [`moves`] has the exceptions.
+//! each other's work. [`moves`] has the exceptions. There are also two exceptions to the table: a valid issuer is not
+//! replaced while a rotation announces its new root, and an expired issuer below another root is replaced without a
+//! move, but only if the user allows an outage.
 
 mod answer;
 pub mod certificate_request;
@@ -26,8 +28,8 @@ use super::rotation::{self, Phase, RENEW, moves};
 use issuer_failure::{Cause, Failure};
 use issuer_record::IssuerRecord;
 
-/// Min age of a new issuer before it signs, in seconds. Even healthy clocks of the replicas and the API server differ
-/// by this much.
+/// Min age of a new issuer before it signs, in seconds. Even healthy clocks of the replicas and the API server may
+/// differ by this much.
 const LEAST_AGE: i64 = 3;
 
 /// The user's settings for issuers from an external authority.
@@ -38,10 +40,12 @@ pub struct Policy {
     pub allows_outage: bool,
 }
 
-/// Whether to ask the authority for an issuer now. That is the case if a renewal is due or was requested, or if the
-/// stored root is not a pinned one. Fails with the reason if a move is needed but has to wait.
+/// Whether to ask the authority for an issuer now. That is the case if a renewal is due or was requested, if the stored
+/// issuer did not come from an authority, or if the stored root is not a pinned one. Fails with the reason if a move is
+/// needed but has to wait.
 ///
-/// Returns false for an empty or invalid bundle, because [`super::bundle::reconcile`] decides about those.
+/// Returns false for an empty bundle, and for one that is invalid for another reason than its expiry, because
+/// [`super::bundle::reconcile`] decides about those.
 pub fn needs_issuer(snapshot: &Snapshot, policy: &Policy, now: i64) -> Result<bool, Failure> {
     let Some(lineage) = replaceable(snapshot, now) else { return needs_announced(snapshot, policy, now) };
     if !policy.roots.sign(&lineage) {
@@ -84,8 +88,8 @@ fn replaceable(snapshot: &Snapshot, now: i64) -> Option<Lineage> {
     }
 }
 
-/// Fails if a move cannot begin now: another rotation is in progress, or the issuer has expired and the policy allows
-/// no outage.
+/// Fails if a move cannot begin now: another rotation is in progress and has not reached a deadline at which it is cut
+/// short, or the issuer has expired and the policy allows no outage.
 fn check_move(snapshot: &Snapshot, policy: &Policy, now: i64) -> Result<(), Failure> {
     match X509Bundle::load(snapshot.x509(), now) {
         Ok(_) if rotation::phase(snapshot).is_some() && moves::given_way(snapshot, now).is_none() => Err(Failure::new(

@@ -1,4 +1,4 @@
-//! All decisions of sentry, as pure functions.
+//! Sentry's decisions about certificates, tokens and the trust bundle, as pure functions.
 //!
 //! Time and random numbers are arguments. Times are Unix seconds, as in certificates.
 

@@ -3,13 +3,14 @@
 //!
 //! A rotation begins on the user's command, or when the CA expires soon. In the phase *Announce*, the new root is
 //! published beside the old one while the old issuer still signs. This lasts until the new root has had time to reach
-//! all replicas and services. In the phase *Sign*, the new issuer signs. This lasts until the old CA expires, but a
-//! rotation that the user began ends as soon as all leaves of the old issuer have expired and all pods trust the new
-//! root.
+//! all replicas and services. In the phase *Sign*, the new issuer signs. This normally lasts until the old CA expires
+//! or the user gives the command `retire`. A rotation that the user began also ends once the old issuer's leaves have
+//! expired and all pods trust the new root.
 //!
 //! A *bridge* is a copy of the new root, cross-signed by the old issuer, through which pods that trust only the old
-//! root accept the new issuer. Without one, Announce also waits until all pods trust the new root. A *move* is a
-//! rotation to or from an external authority's root, and counts as begun by the user; see also [`moves`].
+//! root accept the new issuer. Without one, Announce also waits until all pods trust the new root, unless the user
+//! allows an outage or the old CA is about to expire. A *move* is a rotation to or from an external authority's root,
+//! and counts as begun by the user; see also [`moves`].
 
 mod decision;
 pub mod held_roots;
@@ -176,10 +177,12 @@ fn step_of_announce(view: View<'_>, state: &State, old_anchor_pods: PodCount) ->
 
 /// Decides whether the phase Sign ends, and whether the old root is then removed.
 ///
-/// An automatic rotation removes nothing. It lasts until the old CA expires, because another cluster or a proxy may
-/// have a copy of the old root. Afterwards that root stays among the anchors as a *former root*, because daprd verifies
-/// a signed workflow's history against its anchors for as long as the workflow is stored. A rotation that the user
-/// began also keeps the root if apps may sign histories. Only the command `retire` removes a former root.
+/// The command `retire` ends the phase at once, and removes the old root. Otherwise an automatic rotation removes
+/// nothing. It lasts until the old CA expires, because another cluster or a proxy may have a copy of the old root; only
+/// a move to an external authority ends it earlier. Afterwards that root stays among the anchors as a *former root*,
+/// because daprd verifies a signed workflow's history against its anchors for as long as the workflow is stored. A
+/// rotation that the user began also keeps the root if apps may sign histories. Only the command `retire` removes a
+/// former root.
 fn step_of_sign(view: View<'_>, state: &State, old_anchor_pods: PodCount) -> Step {
     let command = view.command();
     match command {
@@ -277,8 +280,8 @@ pub fn phase(snapshot: &Snapshot) -> Option<Phase> {
 /// The last second at which pods that trust only the old root accept new certificates, for the annotation by which the
 /// operator evicts them.
 ///
-/// `None` without a rotation. Also `None` in the phase Announce, unless that phase waits for pods to restart: the new
-/// root may not have reached every injector yet, and may still be withdrawn.
+/// `None` without a rotation, and for one that was reversed. Also `None` in the phase Announce, unless that phase waits
+/// for pods to restart: the new root may not have reached every injector yet, and may still be withdrawn.
 pub fn old_root_end(snapshot: &Snapshot) -> Option<i64> {
     // If a rotation was reversed, every pod has the root that stays, so none needs to restart.
     let state = State::of(snapshot).filter(|state| state.course != Some(Course::Return))?;

@@ -10,7 +10,7 @@ pub struct Read {
     pub revision: Revision,
 }
 
-/// The version of the store that was read. A write fails if the store no longer matches it.
+/// The version of the store that was read. A write fails if its target no longer matches it.
 #[derive(Debug)]
 pub enum Revision {
     /// The Secret and the ConfigMap as they were read, with their resource versions.

@@ -1,6 +1,7 @@
 //! The `jwks` validator, which verifies tokens with a JSON Web Key Set. The option `source` holds the key set itself,
-//! the path of a file, or a URL. A file is polled for changes. A URL is fetched again according to its cache headers,
-//! and also, at most every ten seconds, when a token names an unknown key.
+//! the path of a file, or a URL. A file is polled for changes. A URL is fetched again after its `max-age` or the option
+//! `minRefreshInterval`, whichever is longer. It is also fetched early, at most every ten seconds, when a token names
+//! an unknown key.
 //!
 //! In Kubernetes, the key set may belong to somebody other than the control plane's administrator. So its tokens can
 //! name services of the control plane only with the option `allowControlPlaneIdentities`. In standalone mode they

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::core::keys::pem_block;
 
-/// Identifies a certificate by the first 8 bytes of its SHA-256. Not suitable for security decisions.
+/// Identifies a certificate, or a public key, by the first 8 bytes of its SHA-256. Not suitable for security decisions.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct CertificateId(u64);
 

@@ -2,7 +2,8 @@
 
 use crate::core::keys::{KeyError, PrivateKeyError};
 
-/// An error in the X.509 part of a trust bundle. Where upstream's sentry has the same error, the message is the same.
+/// An error in the X.509 part of a trust bundle. Where upstream's sentry has the same error, the message is modelled on
+/// upstream's.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum BundleError {
     #[error("failed to decode {part}: no certificates found")]
@@ -50,10 +51,10 @@ pub enum BundleError {
     /// No trust anchor signs a certificate of the chain.
     #[error("issuer chain does not belong to trust anchors: certificate signed by unknown authority")]
     UnknownAuthority,
-    /// A certificate between the issuer and the trust anchor is not valid now.
+    /// The issuer, an intermediate or the trust anchor is not valid now.
     #[error("issuer chain does not belong to trust anchors: certificate has expired or is not yet valid")]
     Expired,
-    /// The extended key usage of a certificate between the issuer and the trust anchor excludes TLS servers, so the API
+    /// The extended key usage of the issuer, an intermediate or the trust anchor excludes TLS servers, so the API
     /// server would refuse the webhooks.
     #[error("issuer chain does not belong to trust anchors: certificate specifies an incompatible key usage")]
     Purpose,

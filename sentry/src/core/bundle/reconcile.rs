@@ -1,9 +1,9 @@
 //! Decides how a replica reconciles the stored trust bundle with the one that it uses.
 //!
 //! The Secret (or the directory, in standalone mode) is authoritative, and the ConfigMap is a copy that is repaired
-//! from it. Partial, contradictory or invalid material is never overwritten. If the Secret was emptied, a running
-//! replica writes its bundle back. A starting replica first waits for that if the ConfigMap still has anchors or
-//! another replica may be running, and only then creates a new CA. The annotation `dapr.io/ca-reset` skips both the
+//! from it. Partial, contradictory or invalid material is refused, not overwritten. If the Secret was emptied, a
+//! running replica writes its bundle back. A starting replica first waits for that if the ConfigMap still has anchors
+//! or another replica may be running, and only then creates a new CA. The annotation `dapr.io/ca-reset` skips both the
 //! restore and the wait.
 //!
 //! A write fails if the Secret has changed since it was read. The replica then decides again.
@@ -83,7 +83,8 @@ pub enum Action {
     Create { x509: X509Source, jwt: JwtSource },
     /// The store is empty, but a running replica may still restore the bundle. Wait, and then decide again.
     AwaitRestore,
-    /// Change nothing. A running replica keeps its bundle; a starting one fails.
+    /// Change nothing. A running replica keeps its bundle; a starting one fails, unless it can wait for an external
+    /// authority to renew an expired issuer.
     Refuse(Problem),
 }
 
@@ -94,7 +95,7 @@ pub enum X509Source {
     Stored,
     /// The bundle that this replica uses.
     InUse,
-    /// A new CA, which this replica creates.
+    /// A new CA, which this replica creates, or obtains from the external authority if one is configured.
     New,
 }
 

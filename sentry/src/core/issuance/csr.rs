@@ -10,7 +10,7 @@ use crate::core::keys::{KeyError, PublicKey};
 /// admits requests with a subject of 16 KiB.
 const MAX_PEM_BYTES: usize = 64 * 1024;
 
-/// Why a CSR is refused. The messages are those of upstream's sentry.
+/// Why a CSR is refused. The messages are modelled on those of upstream's sentry.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CsrError {
     #[error("invalid certificate signing request")]

@@ -17,8 +17,8 @@ pub struct IdentityRequest<'a> {
 }
 
 impl IdentityRequest<'_> {
-    /// Validates the fields, and returns the requested trust domain. If app id, namespace or CSR are missing or
-    /// malformed, the error lists all of these problems.
+    /// Validates the fields, and returns the requested trust domain. App id, namespace and CSR must not be empty, and
+    /// the app id must have no dots and at most 64 bytes. The error lists every one of these rules that is broken.
     pub fn check(&self) -> Result<TrustDomain, Refusal> {
         let faults: Vec<&str> = [
             (self.app_id.is_empty(), "parameter app-id cannot be empty"),

@@ -54,7 +54,7 @@ impl Lifetimes {
         Ok(Self { ttl, skew })
     }
 
-    /// Lifetime of a leaf.
+    /// Lifetime of a leaf, before the jitter or the issuer's expiry shortens it.
     pub fn ttl(self) -> Duration {
         self.ttl
     }

@@ -41,8 +41,8 @@ const CURVES: [(KeyType, &EcdsaSigningAlgorithm); 3] = [
 ];
 
 impl PrivateKey {
-    /// Reads the first private key of a PEM text. Skips a leading `EC PARAMETERS` block, which openssl writes by
-    /// default.
+    /// Reads a private key from the first block of a PEM text. Only leading `EC PARAMETERS` blocks are skipped, because
+    /// openssl writes one by default.
     pub fn from_pem(pem: &[u8]) -> Result<Self, PrivateKeyError> {
         let blocks = pem::parse_many(pem).map_err(|_| PrivateKeyError::NotPem)?;
         let block = blocks.iter().find(|block| block.tag() != "EC PARAMETERS").ok_or(PrivateKeyError::NotPem)?;

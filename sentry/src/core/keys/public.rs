@@ -21,7 +21,7 @@ pub enum KeyType {
     P256,
     P384,
     P521,
-    /// RSA. Sentry signs with PKCS#1 v1.5, and also verifies RSASSA-PSS.
+    /// RSA. Sentry signs certificates with PKCS#1 v1.5, and also verifies RSASSA-PSS.
     Rsa,
 }
 

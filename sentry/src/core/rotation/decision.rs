@@ -36,7 +36,8 @@ impl Phase {
 /// The configuration that affects a rotation. Durations are in seconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Settings {
-    /// How long before its expiry a CA that sentry created is rotated automatically; 0 for never.
+    /// How long before its expiry a CA that sentry created is rotated automatically; 0 for never. At most a third of
+    /// the issuer's lifetime is used.
     pub before: i64,
     /// Time that a new root is given to reach all replicas, the injector and the control plane, before its issuer
     /// signs.
@@ -134,7 +135,8 @@ pub enum Change {
     Resumed,
     /// The rotation was cut short so that the next move can begin. The old root stays among the anchors.
     GaveWay,
-    /// Somebody else changed the bundle or the state, which ended the rotation.
+    /// The rotation was dropped, because somebody else changed the bundle or the state, or because the bundle of its
+    /// next step would be invalid.
     Abandoned,
     /// The user's command was refused, for this reason.
     Refused(&'static str),

@@ -1,12 +1,13 @@
 //! Decides what happens to a root rotation if the user changes or removes the external authority before it has ended. A
 //! rotation to or from the root of an external authority is called a *move*.
 //!
-//! In the phase Announce, the old issuer still signs. If the configuration no longer asks for the new root, that root
-//! is withdrawn once the settle time is over, which lets a rollout of the configuration finish first.
+//! In the phase Announce, the old issuer still signs. If the configuration no longer asks for the new root of a move,
+//! that root is withdrawn once the settle time is over, which lets a rollout of the configuration finish first.
 //!
-//! In the phase Sign, the new issuer signs. If the configuration asks for the old root again, the rotation is reversed
-//! at once (a *return*), because every pod still trusts that root. If it asks for neither root, the rotation *gives
-//! way*: it is cut short, so that the next move can begin before the issuer expires.
+//! In the phase Sign, the new issuer signs. If the old root is an external one that the configuration asks for again,
+//! and every pod is sure to trust it still, the rotation is reversed at once (a *return*). Otherwise, if the new
+//! issuer's authority is no longer configured, the rotation *gives way*: it is cut short at a deadline, so that the
+//! next move can begin before the issuer expires.
 
 use super::decision::{Change, Phase, Step, Trigger, View};
 use super::state::{Course, State, ended_keeping, without_rotation};

@@ -61,7 +61,8 @@ pub fn retire(snapshot: &mut Snapshot, roots: &[CertificateId]) {
     write(snapshot, all.into_iter().map(|root| Removed { is_retired: true, ..root }));
 }
 
-/// Whether this root was removed once, even if it is among the anchors again.
+/// Whether this root is recorded as removed, even if it is among the anchors again. In that case the record lasts only
+/// until the next [`remove`] or [`retire`].
 pub fn contain(snapshot: &Snapshot, root: &CaCertificate) -> bool {
     let key = root.key_digest();
     stored(snapshot).iter().any(|removed| removed.key == key)

@@ -73,8 +73,8 @@ impl State {
     }
 
     /// The last second at which pods that trust only the old root accept new certificates. This is
-    /// [`Self::latest_end`], unless the rotation has no bridge and the user allows an outage. Then it is the end of the
-    /// settle time.
+    /// [`Self::latest_end`], unless a rotation without a bridge is in the phase Announce, and the user allows an
+    /// outage. Then it is the end of the settle time.
     pub fn served_until(&self, settings: Settings) -> i64 {
         let waits = self.waits_since.is_some() && !settings.allows_outage;
         match self.phase {

@@ -1,6 +1,7 @@
-//! Validates URLs like Go's `net/url`, so that sentry accepts the same URLs in its flags as upstream's sentry.
+//! Validates the URLs in sentry's flags. It approximates Go's `net/url`, which upstream's sentry uses, by looking for
+//! the most common faults that Go refuses.
 
-/// The error that Go's URL parser would report for `url`; `None` if it would accept it.
+/// The first fault that is found in `url`, worded like Go's error; `None` if none is found.
 pub fn url_fault(url: &str) -> Option<&'static str> {
     if url.bytes().any(|byte| byte.is_ascii_control()) {
         return Some("invalid control character in URL");

@@ -38,7 +38,7 @@ pub struct JwkSet {
     pub keys: Vec<Jwk>,
 }
 
-/// Why a JWT signing key or a key set is refused. The messages are those of upstream's sentry.
+/// Why a JWT signing key or a key set is refused. The messages are modelled on those of upstream's sentry.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum JwksError {
     #[error("failed to parse JWKS: {0}")]

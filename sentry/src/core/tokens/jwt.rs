@@ -85,7 +85,8 @@ impl Algorithm {
     }
 }
 
-/// Max number of audiences in a request. Each one costs a signature, because it gets a token of its own.
+/// Max number of distinct audiences in a request, not counting the trust domain. Each one costs a signature, because it
+/// gets a token of its own.
 const MAX_AUDIENCES: usize = 16;
 /// Largest size of an audience, which is a name or a URL.
 const MAX_AUDIENCE_BYTES: usize = 256;

@@ -67,7 +67,7 @@ struct Document<'a> {
 
 impl Discovery {
     /// Answers a request. The checks come in this order: allowed host (403), method GET (405), and whether there are
-    /// `keys` (404).
+    /// `keys` (404). The discovery document also fails (400) if its URLs cannot be derived.
     pub fn respond(&self, request: &DiscoveryRequest<'_>, keys: Option<&JwkSet>) -> DiscoveryResponse {
         if !self.allows(request) {
             return DiscoveryResponse::Text(403, "Forbidden: unauthorized domain");

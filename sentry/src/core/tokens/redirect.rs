@@ -1,4 +1,5 @@
-//! Redirects of a JWKS server. They are followed as in Go's HTTP client, but never from HTTPS to HTTP.
+//! Decides which redirects of a JWKS server are followed. The status codes and the max number of requests are those of
+//! Go's HTTP client, but a redirect from HTTPS to HTTP is refused.
 
 use http::uri::Scheme;
 use http::{HeaderValue, StatusCode, Uri};
