@@ -1,6 +1,6 @@
 //! Resiliency: named policies and the targets that use them.
 //!
-//! Durations are whole milliseconds or a Go duration; the definition does not check them.
+//! Durations are whole milliseconds or a Go duration; the CRD does not validate them.
 
 use std::collections::BTreeMap;
 

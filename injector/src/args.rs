@@ -1,7 +1,8 @@
 //! Flags, environment variables, and the configuration that results from them.
 //!
-//! As in upstream, flags configure the process, and environment variables without a prefix configure the sidecars. An
-//! environment variable that is set but empty counts as set.
+//! The settings for sidecars that upstream also has come from its environment variables, which have no prefix. The
+//! settings that this implementation adds are flags. For some variables an empty value does not mean the default: an
+//! empty `SIDECAR_IMAGE_PULL_POLICY` gives `IfNotPresent`, and an unset one gives `Always`.
 
 use std::io;
 use std::path::PathBuf;

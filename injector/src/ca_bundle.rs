@@ -1,10 +1,10 @@
 //! Keeps the trust anchors in the `caBundle` of the injector's webhook configurations.
 //!
 //! Without the right CA bundle the API server does not trust the injector, and by default pods start without sidecars.
-//! The bundle is written when the trust anchors are first known, when they change, and when somebody else overwrites
-//! it. A watch detects that last case. Without the permission to watch, the bundle is rewritten periodically, which is
-//! harmless because the API server ignores a patch that changes nothing. Failed writes are retried, and never end the
-//! process.
+//! The bundle is written when the trust anchors are first known, when they change, and when somebody else replaces it
+//! with one that lacks any of them. A watch detects that last case. Without the permission to watch, the bundle is
+//! rewritten periodically, which is harmless because the API server ignores a patch that changes nothing. Failed writes
+//! are retried, and never end the process.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -65,8 +65,8 @@ impl Cluster {
         self.0.borrow().clone()
     }
 
-    /// Waits until the mTLS setting, the Namespaces and the Components have been loaded. Also returns if the watches
-    /// have ended.
+    /// Waits until the mTLS setting, the Namespaces and the Components have been loaded. If Components are listed
+    /// namespace by namespace, the first of these lists is enough. Also returns if the watches have ended.
     pub async fn ready(&self) {
         let mut state = self.0.clone();
         let is_complete = |state: &Arc<ClusterState>| {

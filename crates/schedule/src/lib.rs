@@ -1,7 +1,7 @@
 //! Parses the schedule of a recurring job, and computes its *ticks*, the times at which it is due. A schedule is a cron
 //! expression with six fields, a descriptor such as `@daily`, or a fixed interval such as `@every 5m`.
 //!
-//! The grammar, the error messages and the ticks match upstream's Go scheduler. Existing cron crates accept more
+//! The grammar, the error messages and the ticks follow upstream's Go scheduler. Existing cron crates accept more
 //! syntax, such as `L`, `W`, `#` or 7 for Sunday, and combine day of the month and weekday by other rules.
 //!
 //! ```
@@ -39,7 +39,8 @@ pub enum Schedule {
 }
 
 impl Schedule {
-    /// Parses upstream's grammar. The default time zone is UTC.
+    /// Parses upstream's grammar. The time zone is UTC, unless a prefix `TZ=` or `CRON_TZ=` names another. `Local` also
+    /// means UTC.
     pub fn parse(text: &str) -> Result<Self, ScheduleError> {
         if text.is_empty() {
             return Err(ScheduleError::Empty);

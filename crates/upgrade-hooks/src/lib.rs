@@ -97,8 +97,8 @@ impl Release {
         }
     }
 
-    /// Derives a plan from the StatefulSets in the cluster. For `prepare`, it holds placement, or the scheduler if
-    /// there is no placement. For `finish`, it completes whatever an earlier `prepare` has begun.
+    /// Derives a plan from the StatefulSets in the cluster. For `prepare`, the plan is to hold placement, or the
+    /// scheduler if there is no placement. For `finish`, it is to complete whatever an earlier `prepare` has begun.
     pub async fn plan(&self, step: Step) -> Result<Plan> {
         let (has_placement, has_scheduler) = (self.placement.exists().await?, self.scheduler.exists().await?);
         ensure!(has_placement || has_scheduler, "there is no StatefulSet {PLACEMENT} or {SCHEDULER}");
@@ -111,6 +111,7 @@ impl Release {
     }
 
     /// Runs one step, and retries it after transient API errors. Fails after ten minutes, or when `stop` completes.
+    /// `finish` then still tries to restore placement's Services before it returns.
     pub async fn run(&self, step: Step, plan: &Plan, stop: impl Future<Output = ()>) -> Result<()> {
         let work = async || if step == Step::Prepare { self.prepare(plan).await } else { self.finish(plan).await };
         let outcome = tokio::select! {
@@ -228,7 +229,7 @@ impl Release {
     }
 
     /// Takes the outdated pods out of placement's Services, and waits until DNS and kube-proxy have followed. Returns
-    /// early if the pod template changes meanwhile.
+    /// early if the pod template changes meanwhile, and does nothing if one of the Services is missing.
     async fn divert(&self, rollout: &Rollout) -> Result<()> {
         if !self.addresses.add_stable().await? {
             return Ok(());
@@ -248,7 +249,7 @@ impl Release {
     }
 
     /// Replaces one pod of the scheduler, and the others once it is ready. If the new pod cannot take over the existing
-    /// jobs it does not start, and the other two keep serving.
+    /// jobs it does not start, and the old pods keep serving.
     async fn replace_scheduler(&self) -> Result<()> {
         while self.scheduler.is_held().await? {
             let rollout = self.scheduler.rollout().await?;

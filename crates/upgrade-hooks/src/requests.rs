@@ -11,8 +11,8 @@ pub const MANAGER: &str = "dapr-upgrade";
 pub const POLL_EVERY: Duration = Duration::from_millis(500);
 const RETRY_AFTER: Duration = Duration::from_secs(2);
 
-/// Runs `work`, and restarts it from the beginning whenever it fails because the API server is unreachable or
-/// overloaded. Fails if it has not finished within `limit`.
+/// Runs `work`, and restarts it from the beginning whenever it fails because the API server is unreachable, or answers
+/// with status 429 or 5xx. Fails if it has not finished within `limit`.
 pub async fn persist(limit: Duration, work: impl AsyncFn() -> Result<()>) -> Result<()> {
     let passes = |error: &kube::Error| match error {
         kube::Error::Api(status) => status.code == 429 || status.code >= 500,

@@ -1,7 +1,8 @@
 //! The memory budget for request bodies: limits the total bytes of all bodies that a server holds.
 //!
-//! One client address gets at most half of the budget. A body that does not fit waits for a short time. Then
-//! connections of addresses that hold more bytes are closed to make room, so a few slow clients cannot keep others out.
+//! One client address gets at most half of the budget, unless it is that of a proxy in the server's own pod. A body
+//! that does not fit waits for a short time. Then connections of addresses that hold more bytes are closed to make
+//! room, so a few slow clients cannot keep others out.
 
 use std::net::IpAddr;
 use std::pin::pin;

@@ -15,7 +15,8 @@ pub struct Counters {
     pub in_flight: Gauge<i64, AtomicI64>,
     /// Requests whose headers were read.
     pub requests: Counter,
-    /// New connections that were closed because all others were busy.
+    /// New connections that were closed because a connection limit was reached, and no other connection could be closed
+    /// to make room.
     pub refused: Counter,
     /// Connections that were closed to make room for a new connection, or for another client's request body.
     pub displaced: Counter,

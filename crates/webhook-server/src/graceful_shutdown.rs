@@ -54,7 +54,7 @@ impl GracefulShutdown {
         self.inner.has_begun.load(Ordering::Relaxed)
     }
 
-    /// Starts the shutdown and waits until no client uses this server any more.
+    /// Starts the shutdown and waits until no request has arrived for 2 s. It waits at least 5 s and at most 15 s.
     pub async fn until_quiet(&self) {
         self.inner.has_begun.store(true, Ordering::Relaxed);
         let start = Instant::now();

@@ -1,12 +1,13 @@
 //! Serves an [`axum::Router`] over HTTPS: the webhooks that the API server calls, and sentry's OIDC discovery.
 //!
 //! Every pod can reach the server's port. So what one client address can use is limited, and requests from other
-//! addresses are still answered in bounded time:
+//! addresses are still answered in bounded time. A proxy in the server's own pod is exempt from the limits per address.
 //!
-//! - Connections are limited by [`Limits::connections`] and [`Limits::per_address`]. To make room for a new one, the
-//!   address with the most connections loses the one that has waited longest for its client. Busy ones stay open.
+//! - Connections are limited by [`Limits::connections`] and [`Limits::per_address`]. To make room for a new one, a
+//!   connection that is waiting for its client is closed: one of the same address if that is at its limit, or else
+//!   preferably one of the address with the most connections. If none can be closed, the new one is refused.
 //! - A connection is closed if its client exceeds one of the timeouts [`Limits::handshake`], [`Limits::head`],
-//!   [`Limits::body_arrives`], [`Limits::write`] and [`Limits::idle`].
+//!   [`Limits::write`] and [`Limits::idle`]. A body that takes longer than [`Limits::body_arrives`] gets status 408.
 //! - A request body above [`Limits::body`] gets status 413.
 //! - All bodies share [`Limits::bodies`] bytes, of which one address gets half. To make room, connections of an address
 //!   that holds more bytes are closed. If there is none, the body waits, and gets status 503 at its timeout.

@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-/// Limits of a server. All webhooks use the same ones, except for the sizes of request bodies.
+/// Limits of a server. [`Limits::new`] has defaults for all of them except the sizes of request bodies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
     /// Maximum number of open connections. The API server opens one for each concurrent call, and each needs about
     /// 30 KiB.
     pub connections: usize,
-    /// Maximum number of open connections from one IP address. An API server makes at most 600 concurrent calls by
-    /// default.
+    /// Maximum number of open connections from one IP address, unless it is that of a proxy in the server's own pod. An
+    /// API server makes at most 600 concurrent calls by default.
     pub per_address: usize,
     /// Timeout of a TLS handshake, which normally takes milliseconds.
     pub handshake: Duration,

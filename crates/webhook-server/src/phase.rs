@@ -1,7 +1,8 @@
 //! The phases of an HTTP connection, with the timeout of each.
 //!
 //! If the server is at its connection limit, a connection that is waiting for its client may be closed to make room for
-//! a new one. A connection whose handler is running stays open, because its client may be the Kubernetes API server.
+//! a new one. A connection whose handler has read the body and is preparing the answer is not closed for a new one,
+//! because its client may be the Kubernetes API server.
 
 use std::time::Duration;
 
@@ -21,7 +22,7 @@ pub enum Phase {
     Head,
     /// Reads the request body, or waits until the body fits into the server's memory budget.
     Body,
-    /// The handler prepares the answer.
+    /// The handler has read the body, and prepares the answer.
     Work,
     /// Sends the answer, as fast as the client reads it.
     Write,

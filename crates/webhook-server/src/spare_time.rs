@@ -14,7 +14,8 @@ use tokio::time::timeout;
 /// How long a job waits for earlier ones before it is skipped. Some waiting is normal, because Helm applies several
 /// objects at once.
 const QUEUE_TIMEOUT: Duration = Duration::from_millis(500);
-/// Length of the pause after a job, as a multiple of the job's duration.
+/// Length of the pause after a job, as a multiple of the job's duration. The pause is capped at half of
+/// [`QUEUE_TIMEOUT`].
 const REST: u32 = 3;
 /// Maximum total size of the requests whose jobs are waiting or running, in bytes. Meanwhile their bodies occupy the
 /// memory budget that all requests share.
@@ -38,8 +39,9 @@ impl Default for SpareTime {
 }
 
 impl SpareTime {
-    /// Runs `work` and returns its result. Returns `None` if it was skipped because too much other work is waiting or
-    /// running. `bytes` is the size of the request that it belongs to.
+    /// Runs `work` and returns its result. `bytes` is the size of the request that it belongs to. Returns `None` if
+    /// `work` panics, or if it was skipped because that request exceeds 2 MiB or too much other work is waiting or
+    /// running.
     pub async fn run<T: Send + 'static>(&self, bytes: usize, work: impl FnOnce() -> T + Send + 'static) -> Option<T> {
         let _room = self.room.try_acquire_many(u32::try_from(bytes.max(SMALLEST)).ok()?).ok()?;
         let turn = timeout(QUEUE_TIMEOUT, Arc::clone(&self.turn).lock_owned()).await.ok()?;

@@ -31,8 +31,8 @@ pub enum Advice {
     Deny,
 }
 
-/// Answers the admission review of a workload or a Dapr resource. Workloads that a Deployment or CronJob created, and
-/// updates that do not change the pods, are accepted without warnings.
+/// Answers the admission review of a workload or a Dapr resource. Workloads that a Deployment or CronJob created,
+/// updates that do not change a workload's pods, and objects that are too large to check are accepted without warnings.
 pub fn advise(body: &[u8], context: &ReviewContext<'_>, advice: Advice) -> Reviewed {
     let mut review: Review<'_> = serde_json::from_slice(body).unwrap_or_default();
     let request = review.request.get_or_insert_default();

@@ -17,7 +17,7 @@ enum Token {
     Class { negated: bool, ranges: Vec<(char, char)> },
 }
 
-/// The pattern has an unfinished or empty class, or ends with `\`.
+/// The pattern has a class that is unfinished, is empty or has a misplaced `-`, or the pattern ends with `\`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("syntax error in pattern")]
 pub struct BadPattern;

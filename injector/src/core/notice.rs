@@ -19,7 +19,8 @@ pub struct Notice {
 
 impl Notice {
     /// The Event for a pod that was skipped or rejected, or whose existing sidecar cannot start. `None` for other
-    /// outcomes, for dry runs, and for pods without a controller of a built-in kind.
+    /// outcomes, for dry runs, for pods with too many JSON values to parse, and for pods without a controller of a
+    /// built-in kind.
     pub(super) fn of(request: &Request<'_>, outcome: &Outcome, findings: &[PodFinding]) -> Option<Self> {
         let (reason, note) = match outcome {
             Outcome::AlmostAsked | Outcome::Unlisted { .. } => {

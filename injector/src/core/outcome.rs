@@ -68,7 +68,7 @@ impl Outcome {
     }
 }
 
-/// Why a pod is rejected. The messages match those of upstream's injector, where it has one.
+/// Why a pod is rejected. The messages follow those of upstream's injector, where it has one.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Denial {
     #[error("could not decode the admission review: {0}")]

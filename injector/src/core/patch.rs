@@ -1,8 +1,9 @@
 //! Converts an [`Injection`], the plan of what a pod gets, into a JSON patch for that pod.
 //!
-//! The patch has only `add` operations in a fixed order, so the same pod always gets the same bytes. It replaces
-//! nothing, so fields that the injector does not know survive. List indices refer to the incoming pod. They stay valid
-//! because new items are appended, and insertions before existing items come last in the patch.
+//! The patch has only `add` operations in a fixed order, so the same pod always gets the same bytes. It never rewrites
+//! a whole container or a list that has items, so fields that the injector does not know survive. List indices refer to
+//! the incoming pod. They stay valid because new items are appended, and insertions before existing items come last in
+//! the patch.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;

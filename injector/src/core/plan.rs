@@ -31,7 +31,7 @@ pub struct Injection {
     pub place: Place,
     /// Volumes that the pod gets unless it has one with that name.
     pub volumes: Vec<Volume>,
-    /// Environment variables for all containers of the app.
+    /// Environment variables for all containers of the app. A container that already sets one keeps its own value.
     pub app_env: Vec<EnvVar>,
     /// The mount of the sidecar's Unix sockets for all containers of the app, if the pod asks for sockets.
     pub app_mount: Option<VolumeMount>,

@@ -1,7 +1,7 @@
 //! Answers the admission review of a pod: injects the sidecar, admits the pod without one, or rejects it.
 //!
-//! The checks run in the same order as in upstream's injector. In particular, a pod that asks for no sidecar is
-//! admitted before its creator is checked, whatever else the pod contains.
+//! As in upstream's injector, a pod that asks for no sidecar is admitted before its creator is checked, whatever else
+//! the pod contains.
 //!
 //! [`review()`] never waits. If it needs the pod's controller to be verified, or permission to build a large patch, it
 //! says so in its result, along with the answer to send if that fails. The webhook then tries to obtain what is
@@ -125,7 +125,7 @@ fn refuse_user(request: &Request<'_>) -> Decision {
 }
 
 /// Admits the pod without a sidecar. The reason is also written into an annotation of the pod, because its controller
-/// drops admission warnings.
+/// drops admission warnings. A very large or unreadable pod gets no annotation.
 fn skip(request: &Request<'_>, outcome: Outcome, finding: PodFinding) -> Decision {
     let has_annotations = |pod: &&RawValue| matches!(Enabled::of(pod), Ok(Enabled::Yes | Enabled::Almost(_)));
     let pod = request.object.filter(|pod| pod.get().len() < MAX_ANNOTATED).filter(has_annotations);

@@ -100,7 +100,8 @@ fn tolerates_any(wanted: &[Toleration], found: &[Toleration]) -> bool {
 }
 
 /// Whether the pod's `toleration` matches `node`, a configured toleration that describes a node's taint. Effect, key
-/// and value are compared as Kubernetes compares a toleration with a taint.
+/// and value must be equal, with these wildcards: an empty effect on either side, an empty key in `toleration`, and for
+/// the value the operator `Exists` on either side.
 fn tolerates(toleration: &Toleration, node: &Toleration) -> bool {
     let [(effect, taint), (key, node_key), (value, node_value)] =
         [(&toleration.effect, &node.effect), (&toleration.key, &node.key), (&toleration.value, &node.value)]
@@ -127,7 +128,7 @@ fn ports(options: &Options<'_>) -> Vec<ContainerPort> {
     ports
 }
 
-/// The sidecar's environment variables. If a name occurs twice, the last value wins.
+/// The sidecar's environment variables. A name may occur twice, and Kubernetes then uses the last value.
 fn environment(options: &Options<'_>, context: &PodContext<'_>) -> Vec<EnvVar> {
     let installation = context.installation;
     let mut env = vec![
