@@ -5,7 +5,7 @@
 //! UID that the pod states. That takes one GET of its metadata, which does not delay the answer to the review.
 //!
 //! Notices wait in a [`FairQueue`], so a flood from one client address delays a notice from another address by only one
-//! GET.
+//! GET, plus a short pause if that GET fails.
 
 use std::net::IpAddr;
 use std::sync::Arc;

@@ -96,7 +96,8 @@ pub fn run(arguments: impl IntoIterator<Item = std::ffi::OsString>) -> ExitCode 
 #[derive(Debug)]
 pub struct Report {
     text: String,
-    /// Whether every workload that asks for a sidecar gets a working one.
+    /// Whether every workload that asks for a sidecar gets a working one. With `--strict`, any other finding also makes
+    /// this false, unless it is only a possible problem.
     pub is_fine: bool,
 }
 

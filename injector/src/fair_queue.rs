@@ -1,4 +1,4 @@
-//! A bounded queue with fair scheduling, in which a flood of items delays and displaces only those of the same origin.
+//! A bounded queue with fair scheduling, so that a flood of items from one origin cannot crowd out those of others.
 //!
 //! Items are served round robin on two levels: between client addresses, and between the namespaces of one address.
 //! Both are needed. A forged admission review can name any namespace, but comes from the attacker's own address. A

@@ -1,5 +1,6 @@
-//! HTTP errors for requests that are not admission reviews, with the same texts as upstream's injector. A response to
-//! an admission review always has status 200, even if it rejects the pod.
+//! HTTP errors for requests that never reach the review: the body is empty or exceeds a limit of the server, or the
+//! content type is not JSON. The texts for an empty body and a wrong content type are upstream's. The rejection of a
+//! pod is no HTTP error, and has status 200.
 
 use axum::response::{IntoResponse, Response};
 use http::StatusCode;

@@ -1,8 +1,8 @@
 //! A fair semaphore for the expensive steps of an admission review, such as a lookup at the API server. A *turn* is one
 //! permit. Reviews that get none at once wait in a [`FairQueue`].
 //!
-//! The queue is small, because a waiting review holds on to its connection and its request body, and the server cannot
-//! reclaim those for requests of the API server.
+//! The queue is small, because a waiting review holds on to its connection and its request body, which count against
+//! the limits that all requests share.
 
 use std::collections::VecDeque;
 use std::net::IpAddr;

@@ -129,8 +129,8 @@ async fn advise_on_workload(
     ([(header::CONNECTION, "close")], webhook.respond(Endpoint::Advise, client.0, request).await)
 }
 
-/// Reads the body of a request, which must be non-empty JSON. An empty body is reported before a wrong content type, as
-/// in upstream.
+/// Reads the body of a request, which must not be empty and must have the content type of JSON. An empty body is
+/// reported before a wrong content type, as in upstream.
 async fn read(request: Request) -> Result<Bytes, BadRequest> {
     let is_json = request.headers().get(header::CONTENT_TYPE).is_some_and(is_json);
     let body = read_body(request.into_body()).await?;
@@ -145,9 +145,9 @@ fn is_json(content_type: &HeaderValue) -> bool {
     content_type.to_str().is_ok_and(|text| text.split(';').next().is_some_and(|kind| kind.trim() == "application/json"))
 }
 
-/// How long a review may wait in a queue or for a lookup: three quarters of the API server's `?timeout=`. The injector
-/// must reject the pod well before that timeout, because with the default failure policy the pod is then created
-/// without a sidecar.
+/// How long a review may wait in a queue or for a lookup: three quarters of the API server's `?timeout=`, and at most
+/// 7.5 s. The injector must reject the pod well before that timeout, because with the default failure policy the pod is
+/// then created without a sidecar.
 fn patience(query: Option<&str>) -> Duration {
     let timeout = query.unwrap_or_default().split('&').find_map(|pair| pair.strip_prefix("timeout="));
     let timeout = timeout.and_then(|text| text.parse::<GoDuration>().ok()?.to_std());

@@ -1,7 +1,7 @@
 //! Limits the size of pods, of the containers that Components add to them, and of their patches.
 //!
 //! The limits protect the injector's memory: a parsed list item can take a hundred times the size of its text, and the
-//! API server validates a pod only after the injector has seen it. Every pod that a cluster can run stays below them.
+//! API server validates a pod only after the injector has seen it. Realistic pods stay far below the limits.
 
 use rules::count_values;
 
@@ -10,7 +10,7 @@ use super::context::PodContext;
 use super::options::Options;
 use super::pod::Pod;
 
-/// Max number of JSON values in a pod. For comparison, a pod with 1,000 environment variables has about 7,000.
+/// Max number of JSON values in a pod. For comparison, a pod with 1,000 environment variables has about 3,000 to 7,000.
 const MAX_VALUES: usize = 100_000;
 const MAX_CONTAINERS: usize = 1_000;
 /// Max total bytes of a pod's annotations, the same limit as in Kubernetes.

@@ -124,7 +124,8 @@ impl ChartSettings {
     }
 }
 
-/// Whether the chart would set this variable. It omits empty values, and a user or group ID of 0.
+/// Whether to pass this variable to the injector. Empty values are omitted, and so is a user or group ID of 0, as in
+/// the chart.
 fn is_set(name: &str, value: &str) -> bool {
     let is_nobody = value == "0" && name.starts_with("SIDECAR_RUN_AS_");
     !value.is_empty() && !is_nobody

@@ -21,8 +21,9 @@ pub trait Served: Copy {
     fn is_remembered(self) -> bool;
 
     /// Whether running sidecars get an event when a Secret that the object refers to changes. This holds for Components
-    /// and MCPServers. An event for an HTTPEndpoint or Configuration would restart the sidecar's runtime, so the
-    /// sidecar gets the new value only at its next start (docs/compatibility/operator.md#rotated-secrets).
+    /// and MCPServers. An event for an HTTPEndpoint or Configuration would restart the sidecar's runtime, so a new
+    /// value alone causes none, and the sidecar usually gets it at its next start
+    /// (docs/compatibility/operator.md#rotated-secrets).
     fn pushes_rotated_secrets(self) -> bool;
 }
 

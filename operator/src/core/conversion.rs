@@ -7,7 +7,8 @@
 //! - A route or scopes edited in v1alpha1 replace the default route or the scopes of v2alpha1. The rules stay.
 //! - If the annotation is missing or cannot be read, the v2alpha1 object gets a default route and no rules.
 //! - If the rules do not fit into an annotation, it says [`NOT_CARRIED`]. The object can then be read as v1alpha1, but
-//!   a write is refused, so nothing is lost.
+//!   a write is refused, so the rules are not lost. If the other annotations leave no room even for that marker, the
+//!   annotation is missing.
 //!
 //! Of the metadata, only that annotation changes. The API server would ignore other changes.
 
@@ -92,8 +93,9 @@ pub enum ConversionError {
 
 /// Answers the `ConversionReview` in `body`. Converts all its objects, or none if one of them is refused.
 ///
-/// The API server converts all objects of a list together, and one failure fails the list. So no object is refused for
-/// its size or shape, and a field of an unexpected type is left as it is.
+/// The API server converts all objects of a list together, and one failure fails the list. So no Subscription is
+/// refused for its size or shape, and a field of an unexpected type is left as it is. [`ConversionError`] lists what is
+/// refused.
 ///
 /// Memory and time are proportional to the size of the review. The answer is at most three times as large, because a
 /// route may be repeated in the annotation, with each backslash and quote escaped.

@@ -5,7 +5,8 @@
 //! with another writer:
 //!
 //! - While trust anchors rotate, the operator's replicas know different bundles. So a CA bundle that has further
-//!   anchors besides this replica's is left alone for some time. A change of this replica's anchors is written at once.
+//!   anchors besides this replica's is left alone for some time. A change of this replica's anchors is written at once,
+//!   unless the operator has yielded (see below).
 //! - If another writer reverts the operator's write, the write is repeated with exponential backoff.
 //! - If the CRD repeatedly points at another control plane, the operator yields to it, and tries again much later.
 
@@ -23,7 +24,8 @@ const WINDOW: Duration = Duration::from_mins(30);
 const MAX_REVERTS: usize = 3;
 /// How long the CRD is left to the other control plane.
 const YIELD_FOR: Duration = Duration::from_mins(30);
-/// Delay between a revert and its repair. It grows with the number of earlier reverts within [`WINDOW`].
+/// Delay between a revert and its repair. The first revert within [`WINDOW`] is repaired at once, and the delay grows
+/// with each further one.
 const BACKOFF: Backoff = Backoff { first: Duration::from_secs(10), longest: Duration::from_mins(5) };
 /// The webhook's namespace in upstream's CRD file and in this project's. Finding one of them usually means that the
 /// file was just applied. But `dapr-system` may also be a real control plane, which then has its own CA bundle in the
@@ -119,7 +121,8 @@ pub enum Verdict {
 pub struct Claim {
     /// Namespace of this control plane.
     namespace: String,
-    /// Whether the CRD named this control plane at the last check.
+    /// Whether the webhook had this control plane's namespace and an acceptable CA bundle after the last check or
+    /// write.
     in_place: bool,
     /// Since when the CA bundle has additional anchors.
     surplus_since: Option<Instant>,

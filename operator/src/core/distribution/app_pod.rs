@@ -122,7 +122,7 @@ impl AppPod {
         address.is_some_and(|address| self.addresses.contains(&address))
     }
 
-    /// Parses the JSON of a pod. Returns `None` if the pod neither enables Dapr nor runs `daprd`.
+    /// Parses the JSON of a pod. Returns `None` if that fails, or if the pod neither enables Dapr nor runs `daprd`.
     ///
     /// A `--config` flag of `daprd` is trusted like the annotation `dapr.io/config`, because the same author writes
     /// both.

@@ -52,7 +52,8 @@ pub struct Transition {
     pub listed: Option<Arc<ObjectVersion>>,
     /// The version that sidecars should have now; `None` for a deletion.
     pub new: Option<Arc<ObjectVersion>>,
-    /// Whether only the scopes have shrunk. Then the apps that left the scopes get a deletion, and the others no event.
+    /// Set if the scopes have shrunk while the object's references to Secrets are not all resolved. Then the apps that
+    /// left the scopes get a deletion, and the others no event.
     pub withdraws_only: bool,
 }
 
@@ -168,7 +169,9 @@ impl Entry {
     }
 
     /// Records `new`, a fully resolved version, as announced. Returns a transition if the object is new, if more than
-    /// its metadata has changed, or if a Secret was rotated and the kind pushes rotated Secrets.
+    /// its metadata has changed, or if a Secret was rotated or has become available and the kind pushes rotated
+    /// Secrets. For kinds that sidecars poll, an unchanged object from the first list is not announced while a
+    /// referenced key is missing.
     ///
     /// `was_incomplete` says that the object was served before, but [`Entry::is_complete`] was false.
     fn announce(&mut self, kind: ApiKind, new: Arc<ObjectVersion>, was_incomplete: bool) -> Option<Transition> {

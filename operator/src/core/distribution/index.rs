@@ -6,9 +6,10 @@
 //! - A sidecar receives an event only if its app is in the object's scopes, or has just left them.
 //! - Only a deletion removes an object. A missing Secret, an object that can no longer be read and the end of a watch
 //!   do not.
-//! - A change of metadata alone sends no event, and no version is sent twice.
+//! - A change of metadata alone sends no event. A version is sent again only if the sidecar may lack it.
 //! - The operator's first list of a kind from the API server does not count as a change of its objects.
-//! - Any order of inputs that ends with the same objects ends with the same index.
+//! - The order of inputs does not affect which objects are served in the end, except that the index keeps the last
+//!   readable version of an object and the last known value of a Secret.
 
 mod delivery;
 mod effects;
@@ -219,8 +220,8 @@ impl Index {
         }
     }
 
-    /// Records that a connection ended without an orderly close. Events that were sent on it recently may be lost, and
-    /// are sent again.
+    /// Records that a connection ended without an orderly close. Events that were sent on it recently may be lost. They
+    /// are sent again for the kinds that sidecars do not poll.
     pub fn connection_broke(&mut self, id: &SidecarId, connection: u64, now: Uptime) -> Effects {
         let mut effects = Effects::at(now);
         if let Some(sidecar) = self.sidecars.get_mut(id) {

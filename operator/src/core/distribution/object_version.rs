@@ -10,7 +10,8 @@ use super::sidecar_version::SidecarVersion;
 use crate::core::Uptime;
 use crate::core::encoding::object::{Object, Scopes};
 
-/// One version of an object with its Secrets resolved.
+/// One version of an object with the values of its Secrets filled in, as far as they were available. A version for a
+/// deletion may have none of them.
 #[derive(Clone, PartialEq, Eq)]
 pub struct ObjectVersion {
     pub object: Arc<Object>,
@@ -59,6 +60,6 @@ pub struct Event {
     pub change: Change,
     /// The new version, or the last one of a deleted object.
     pub version: Arc<ObjectVersion>,
-    /// When the API server reported the change.
+    /// When the index created the event, for example on a change from the API server or when a sidecar reconnected.
     pub at: Uptime,
 }

@@ -3,7 +3,8 @@
 //! This is a pure state machine: an [`Event`] and the time go in, and [`Action`]s come out. Invariants:
 //!
 //! - No Secret blocks others: each namespace has a limit of requests in flight, and only half of them may be retries.
-//! - A Secret that could not be read in time counts as missing, but fetching continues.
+//! - A Secret that could not be read in time counts as missing, but fetching continues. Values that were fetched
+//!   earlier stay in use.
 //! - Secrets that no object refers to are neither fetched nor remembered.
 
 mod answer;

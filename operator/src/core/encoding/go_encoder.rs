@@ -4,7 +4,7 @@
 //! missing list from an empty one, so the result must be exactly upstream's
 //! (docs/compatibility/operator.md#byte-for-byte). Values without a fixed type keep their spelling. A value of the
 //! wrong type makes only the resource that contains it unreadable. Fields that the Go type lacks come from a newer CRD,
-//! and are written unchanged after the known fields.
+//! and are written after the known fields, unless they differ from one of those only in case.
 //!
 //! The output is a [`Template`]: JSON with a slot wherever the value of a Secret is to be filled in.
 

@@ -70,7 +70,8 @@ impl Index {
 
     /// Records the sidecar's copies of a remembered kind just before its stream ends. While connected, the sidecar
     /// received every change. So it is assumed to have the last announced version, even if another operator process
-    /// sent that.
+    /// sent that. An unknown copy stays unknown if the object is unreadable, or is a Configuration that the sidecar was
+    /// not sent.
     pub(super) fn record_received(&mut self, kind: ApiKind, id: &SidecarId) {
         if !kind.is_remembered() || !self.is_ready(kind) {
             return;
@@ -95,8 +96,9 @@ impl Index {
         sidecar.mark_listed(kind);
     }
 
-    /// Marks the sidecar's copy as unknown for each object in its scope that this process has not announced to its app.
-    /// Another replica may have given the sidecar such an object in a list, with unresolved Secrets.
+    /// Marks the sidecar's copy as unknown for each object in its scope that this process has not announced to its app,
+    /// unless that copy is already known. Another replica may have given the sidecar such an object in a list, with
+    /// unresolved Secrets.
     ///
     /// Called when a stream opens, and again when the operator's first list of the kind arrives.
     pub(super) fn mark_unknown(&mut self, kind: ApiKind, id: &SidecarId) {

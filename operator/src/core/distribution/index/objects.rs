@@ -118,8 +118,8 @@ impl Objects {
         self.secrets.observe(secret, observed)
     }
 
-    /// Adds or updates an object. Returns `None` if this `resourceVersion` is already known, or if nothing of a new
-    /// object can be read.
+    /// Adds or updates an object. If the new version of a known object is unreadable, the previous one stays in use.
+    /// Returns `None` if this `resourceVersion` is already known, or if nothing of a new object can be read.
     pub fn set(&mut self, kind: ApiKind, stored: Stored, effects: &mut Effects) -> Option<ObjectChange> {
         let Stored { key, uid, resource_version, reading: Reading { object, unreadable } } = stored;
         let objects = &mut self.kinds[kind.index()];

@@ -22,7 +22,8 @@ impl Index {
     /// Answers a sidecar's list call, and records what the sidecar was given.
     ///
     /// A starting sidecar also gets objects whose Secrets are missing. A running one gets such an object in the version
-    /// that it already has, so that it does not reload the object without its values.
+    /// that it already has, so that it does not reload the object without its values. If that version is unknown, the
+    /// result is [`Listing::Unresolved`].
     pub fn list(&mut self, kind: ApiKind, id: &SidecarId, phase: Phase, now: Uptime) -> Listing {
         if !self.objects.is_synced(kind) {
             return Listing::Waiting;

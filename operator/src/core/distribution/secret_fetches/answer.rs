@@ -49,7 +49,7 @@ pub enum Verdict {
     /// The request was rejected, for example for lack of permission or an invalid name. Contains the reason.
     Refused(String),
     Retry {
-        /// The minimum delay before the retry, if the server asked for one, or else zero.
+        /// The delay that the server asked for before the retry, or zero if it asked for none.
         after: Duration,
         reason: String,
     },

@@ -58,7 +58,8 @@ enum Certainty {
     Sure,
     /// The event is queued or was sent on these streams, and is not known to be lost.
     InFlight(Vec<Delivery>),
-    /// Every stream that carried the event has ended or broken before the event had certainly arrived.
+    /// On every stream that carried the event, it was still queued when the stream ended, or the connection broke
+    /// before it had certainly arrived.
     Lost,
     /// The sidecar's copy is unknown, because another operator process may have sent it any version.
     Unknown,
@@ -197,7 +198,8 @@ impl Sidecar {
         }
     }
 
-    /// Names of objects that the sidecar has or may have.
+    /// Names of the objects that the sidecar was sent and may still have. Objects whose copy is unknown are not
+    /// included.
     pub fn names(&self, kind: ApiKind) -> impl Iterator<Item = &Arc<str>> {
         let of_kind = self.known.get(&kind).into_iter().flatten();
         of_kind.filter(|(_, known)| !known.is_deleted || known.certainty == Certainty::Lost).map(|(name, _)| name)

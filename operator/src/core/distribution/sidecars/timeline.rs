@@ -35,10 +35,11 @@ impl Timeline {
         self.first_list
     }
 
-    /// When the sidecar was sent the version of an object that was published at `changed_at`; `None` if it was not.
+    /// When the sidecar was sent the version of an object that was published at `changed_at`; `None` if the recorded
+    /// times do not show that it was.
     ///
-    /// That is the time of the first list if the version existed by then, or `changed_at` if a stream was open at that
-    /// time, or else the time of the last list if that came after the change.
+    /// That is the time of the first list if the version existed by then, or `changed_at` if that lies in the latest
+    /// period with an open stream, or else the time of the last list if that came after the change.
     pub fn sent_at(&self, changed_at: Uptime) -> Option<Uptime> {
         let has_it = |list: &Uptime| *list >= changed_at;
         let event = self.stream.filter(|(from, until)| (*from..*until).contains(&changed_at)).map(|_| changed_at);
