@@ -28,8 +28,8 @@ pub use leader_client::{LEADER_WAIT_TIMEOUT, LeaderClient};
 pub use leader_service::LeaderService;
 pub use sidecar_service::SidecarService;
 
-/// Size limit in bytes of a message from a sidecar on its job stream. A result has about ten bytes, and even a first
-/// message with a thousand actor types stays below the limit.
+/// Size limit in bytes of a message from a sidecar on its job stream. A result has about ten bytes, and the limit
+/// leaves room for a first message with a thousand actor types of usual length.
 const MAX_STREAM_MESSAGE: usize = 256 << 10;
 
 /// Serves the [`SidecarService`], and limits the memory that each namespace can use.

@@ -151,7 +151,8 @@ impl Reservation {
         self.budget.requests.add_permits(bytes);
     }
 
-    /// Waits for the memory for a list. If a list is larger than the budget, it waits for the whole budget.
+    /// Waits for the memory for a list. If a list is larger than the budget, it waits for the whole budget. Fails after
+    /// `LIST_WAIT_TIMEOUT`.
     pub async fn reserve_for_list(&self, bytes: usize) -> Result<(), Refusal> {
         let permit = self.budget.lists.acquire_many(permits(bytes.min(self.budget.size)));
         let permit = tokio::time::timeout(LIST_WAIT_TIMEOUT, permit).await.ok().and_then(Result::ok);
@@ -220,7 +221,8 @@ impl MeteredBody {
         Body::new(Self { body, reservation, metered: Metered::FirstLength })
     }
 
-    /// Wraps the body of a unary response. It is not charged, because any memory for it was reserved beforehand.
+    /// Wraps the body of a unary response. It is not charged: the handlers reserve the memory for a list or a large job
+    /// beforehand.
     pub fn answer(body: Body, reservation: Arc<Reservation>) -> Body {
         Body::new(Self { body, reservation, metered: Metered::None })
     }

@@ -65,7 +65,7 @@ impl LeaderClient {
     }
 
     /// Sends a request to the leader, or calls `local` if this replica is the leader. If the leader is lost before it
-    /// answers, repeats the request with the same id.
+    /// answers, repeats the request with the same id, for up to `LEADER_WAIT_TIMEOUT`.
     pub async fn call<Q, A, F>(
         &self,
         path: &'static str,
@@ -95,7 +95,8 @@ impl LeaderClient {
         self.repeat(path, message, local, |id, request| self.forward_job(path, namespace, id, request)).await
     }
 
-    /// Calls `local` while this replica is the leader, otherwise `forward`, until the leader answers.
+    /// Calls `local` while this replica is the leader, otherwise `forward`, until the leader answers. Gives up if an
+    /// attempt goes unanswered after `LEADER_WAIT_TIMEOUT`, or if this replica stops.
     async fn repeat<Q, A, L, F>(
         &self,
         path: &'static str,

@@ -36,7 +36,7 @@ impl LeaderService {
         ForwardingServer::new(Self(jobs))
     }
 
-    /// Stores the job once, however often a request with the same `id` arrives.
+    /// Validates and stores a job. Nothing changes if a request with the same `id` has stored it recently.
     pub async fn schedule(&self, id: Option<RequestId>, request: ScheduleJobRequest) -> Result<(), Status> {
         let now = self.0.now();
         let existing = if request.overwrite { Existing::Replace } else { Existing::Keep };

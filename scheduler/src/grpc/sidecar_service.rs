@@ -1,5 +1,6 @@
 //! The gRPC service that sidecars call. It authorizes the caller, forwards unary requests to the leader, and hands job
-//! streams to the hub, the task that owns this replica's streams.
+//! streams to the hub, the task that owns this replica's streams. `WatchHosts`, which streams the list of replicas, is
+//! answered locally and for any caller.
 
 use futures::{StreamExt as _, TryStreamExt as _};
 use identity::{Caller, Peer, peer};

@@ -1,8 +1,8 @@
-//! Errors for sidecars, with upstream's texts, and their gRPC statuses.
+//! Errors for sidecars, and their gRPC statuses. Errors that upstream also has use its texts.
 //!
 //! The code decides what a sidecar does: it tries the next replica only after `Canceled`. Invalid requests get
 //! `InvalidArgument` instead of upstream's `Unknown`, which sidecars of 1.18 retry forever. Only an invalid time zone
-//! still gets `Unknown`, because upstream's tests require it.
+//! in the job of an app still gets `Unknown`, because upstream's tests require it.
 
 use tonic::{Code, Status};
 

@@ -26,7 +26,7 @@ pub enum OfferState {
     Off,
     /// The replica does not know yet whether a placement service runs.
     Waiting,
-    /// The replica has found no placement service, and places actors.
+    /// The replica has found no placement service. It may place actors unless another replica has found one.
     Serving,
     /// A placement service runs, so the replica leaves the actors to it.
     Yielded,
@@ -58,7 +58,8 @@ pub struct HostList {
 pub enum Authority<'a> {
     /// At the placement address in their own configuration, with the ring protocol.
     Ring,
-    /// At the scheduler, with the rendezvous protocol. Holds the address to use, or `None` while no replica serves yet.
+    /// At the scheduler, with the rendezvous protocol. Holds the address to use, or `None` while no replica at that
+    /// address serves yet.
     Scheduler(Option<&'a Arc<str>>),
 }
 
@@ -77,7 +78,7 @@ impl HostList {
     }
 
     /// The stable address that leads to any replica, if a replica offers one. Otherwise sidecars go to the replica with
-    /// the smallest address, as with upstream.
+    /// the smallest address among those with `--placement-enabled`.
     pub fn shared_address(&self) -> Option<&Arc<str>> {
         self.offers().find_map(|(_, offer)| offer.address.as_ref())
     }

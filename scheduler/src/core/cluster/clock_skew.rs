@@ -3,8 +3,8 @@
 //! Normally it is the replica's wall clock. There are two exceptions:
 //! - After the wall clock jumps, the time continues from before the jump. The jump is accepted once more peers agree
 //!   with the new time than with the old one, or after 10 s if the votes are tied.
-//! - If most replicas agree on another time, they outvote the wall clock, and their time is used. A follower learns
-//!   this from the leader.
+//! - If more replicas agree on another time than on that of the wall clock, they outvote it, and their time is used. A
+//!   follower learns this from the leader.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use crate::core::now::Now;
 
 /// Two clocks agree if they differ by at most this much. Only a larger step of one clock counts as a jump.
 pub const MAX_CLOCK_SKEW: SignedDuration = SignedDuration::from_secs(10);
-/// How long a jump of the wall clock is ignored if no other replica confirms it.
+/// How long a jump of the wall clock is ignored if equally many peers, or none, agree with the old and the new time.
 const DOUBT: Duration = Duration::from_secs(10);
 /// How long the reported clock of another replica counts as a vote.
 const REPORT_HOLDS: Duration = Duration::from_secs(5);

@@ -13,10 +13,10 @@ use proto::scheduler::v1::Host;
 
 use super::authority::{Addresses, Authority, HostList, Listed, OfferState};
 
-/// How long a replica stays in the list after its connection was lost.
+/// The grace period: how long the leader waits for a replica whose connection was lost before it counts as gone.
 const GRACE: Duration = Duration::from_secs(2);
 /// The grace period for a replica that fell silent without closing its connection, as on a busy node. Together with the
-/// 1.5 s that it takes to notice the silence, it stays listed for 8 s.
+/// 1.5 s that it takes to notice the silence, it counts as gone after 8 s.
 const GRACE_OF_SILENT: Duration = Duration::from_millis(6500);
 /// How long the leader delays the very first list while some configured replicas have not connected.
 const REPLICAS_WAIT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -116,8 +116,8 @@ impl Hosts {
         Self { published, last_seen, silent: BTreeSet::new(), is_urgent: false, configured, started: now }
     }
 
-    /// Removes the replica at `address` with the next update. That update skips the grace period, also for other
-    /// replicas that are missing at the time.
+    /// Removes the replica at `address` with the next update, unless the list would become empty. That update skips the
+    /// grace period, also for other replicas that are missing at the time.
     pub fn withdraw(&mut self, address: &str) {
         self.last_seen.remove(address);
         self.is_urgent |= self.published.contains_key(address);
@@ -129,7 +129,8 @@ impl Hosts {
         self.silent.insert(address);
     }
 
-    /// Updates the list from the replicas that are connected now. Returns the list if it has changed.
+    /// Updates the list from the replicas that are connected now. Returns the list if it has changed. Changes are held
+    /// back while a replica is in its grace period, and the list never becomes empty.
     pub fn update(
         &mut self,
         present: impl IntoIterator<Item = (Arc<str>, Listed)>,

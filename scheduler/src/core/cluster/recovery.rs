@@ -8,7 +8,8 @@ use std::time::Duration;
 use raft::core::{Report, Role, best_store};
 use raft::{ClusterId, Health};
 
-/// How long there must have been no leader before a new cluster may be started. A normal election takes less.
+/// How long there must have been no leader before a new cluster may be started. A normal election takes less. A damaged
+/// replica that is the only one does not wait.
 const ELECTION: Duration = Duration::from_secs(6);
 
 /// What the replica that runs the command knows.

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-/// How long a rollback stays possible after all replicas have been upgraded.
+/// How long the window stays open after this process has first seen all replicas upgraded.
 const OPEN_FOR: Duration = Duration::from_hours(24);
 
 /// Measures how long all replicas have been running the new release. Times are process uptimes.

@@ -9,7 +9,7 @@ use jiff::Timestamp;
 use crate::core::model::job::Version;
 
 /// Controls how old samples are thinned out. The estimated time of a job is late by at most its age divided by this
-/// number, plus the sampling interval.
+/// number, plus the sampling interval. That does not hold for jobs that were stored before the first sample.
 const PRECISION: i32 = 16;
 
 /// Samples in ascending order. Each says that all jobs up to this version had been stored by this time. Old samples are

@@ -1,7 +1,8 @@
 //! Tracks the deliveries on the job streams of one replica.
 //!
-//! Deliveries in flight are not in the Raft log, so this state outlives a change of leader: the new leader gets a
-//! report of it before it delivers any job that may already be in flight. A result is kept until the log contains it.
+//! Deliveries in flight are not in the Raft log, so this state outlives a change of leader: the new leader waits a
+//! limited time for a report of it before it delivers any job that may already be in flight. A result is kept until the
+//! log contains it, or its stream ends.
 //!
 //! A delivery is *outdated* if its job has changed in the log meanwhile, so that its result no longer matters.
 

@@ -1,7 +1,7 @@
 //! The leader's state machine that decides which job is delivered when, and on which stream.
 //!
-//! Jobs are grouped by *audience*: the app or actor type that receives them. A job is in one place at a time. It waits
-//! in its audience's [queue](super::job_queues) until it is due and a stream is available, or at a concurrency
+//! Jobs are grouped by *audience*: the app or actor type that receives them. A job is in one place at a time. Normally
+//! it waits in its audience's [queue](super::job_queues) until it is due and a stream is available, or at a concurrency
 //! [limit](super::limiter), or it is in flight on a stream. After the result, it *rests* until the log contains its
 //! next state. A job is in flight twice only if a replica did not report an earlier delivery in time.
 //!
@@ -59,8 +59,8 @@ const LIMITED_SHARE: usize = 8;
 pub const MAX_UNDER_WAY: usize = 50_000;
 /// Number of deliveries in flight that each audience is allowed even while its namespace is at its limit.
 const ALWAYS_UNDER_WAY: usize = 16;
-/// Maximum bytes of the jobs that a new leader holds back (see `Dispatcher::held`). While it is reached, no more jobs
-/// are read from disk.
+/// Maximum bytes of the jobs that a new leader holds back (see `Dispatcher::held`). While it is reached, the queues are
+/// not refilled from disk.
 const MAX_HELD: usize = 32 << 20;
 /// Idle timeout of `dapr scheduler import`. An import counts as finished after this long without a write.
 pub const IMPORT_PAUSE: Duration = Duration::from_secs(10);
@@ -449,7 +449,7 @@ impl Dispatcher {
         self.queues.wake(&limit.audience);
     }
 
-    /// Ends deliveries that will get no result, and queues their jobs again for other streams.
+    /// Ends deliveries that will get no result, and queues their jobs again unless they have changed since.
     fn take_back<'a>(&mut self, triggers: impl IntoIterator<Item = &'a Trigger>) {
         for trigger in triggers {
             if let Some(job) = self.finish(trigger) {
@@ -461,7 +461,7 @@ impl Dispatcher {
     }
 
     /// Ends a delivery with its result, and proposes the record that moves the job to its next tick or retry, or
-    /// deletes it.
+    /// deletes it. Nothing is proposed if the job has changed since it was delivered.
     fn settle(&mut self, trigger: &Trigger, outcome: Outcome) {
         let Some(job) = self.finish(trigger) else { return };
         let suspended = Progress::parked(job.progress.counter.next(job.progress.tick));

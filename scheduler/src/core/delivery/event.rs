@@ -34,13 +34,15 @@ pub enum Event {
     },
     /// The sidecar reported the result of a delivery.
     Answered { trigger: Trigger, outcome: Outcome },
-    /// The sidecar has stopped reading the stream, which gets no more deliveries for now.
+    /// The stream gets no more deliveries for now, usually because its sidecar has stopped reading or its replica is
+    /// about to stop.
     Stalled {
         stream: StreamId,
-        /// Deliveries that were queued for the stream, but were taken back before they were sent.
+        /// Deliveries that will get no result: they were taken back before they were sent, or the replica has stopped
+        /// waiting for them.
         unwritten: Vec<Trigger>,
     },
-    /// The sidecar reads the stream again.
+    /// The stream may get deliveries again after `Stalled`, or after it was opened as paused.
     Reading { stream: StreamId },
     /// The stream is closed, so its unfinished deliveries get no results.
     Closed { stream: StreamId },

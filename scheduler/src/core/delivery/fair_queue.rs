@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-/// A queue of items that each belong to a flow, such as a namespace. A flow with many items waits longer for each of
-/// them, and delays the other flows by only one item at a time. Items of one flow keep their order.
+/// A queue of items that each belong to a flow, such as a namespace. The flows with waiting items get equal shares,
+/// measured by the cost of the items, however many items each flow has queued. Items of one flow keep their order.
 ///
 /// This is start-time fair queueing. Virtual time is measured in cost: an item starts when the previous item of its
 /// flow ends, but not before the current virtual time.

@@ -1,5 +1,5 @@
 //! Remembers the jobs whose last delivery attempt has failed, so that `kubectl dapr jobs` can list them. A job that was
-//! due only once is deleted at that point, so this is the only trace of it.
+//! due only once is deleted at that point, so the store has no trace of it.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

@@ -89,7 +89,7 @@ pub struct LimitState {
     pub name: String,
     /// Number of deliveries in flight that count against the limit.
     pub under_way: usize,
-    /// Number of due jobs that wait because of the limit.
+    /// Number of due jobs that wait because of the limit. For an actor type, only the jobs in memory are counted.
     pub waiting: usize,
     /// Number of deliveries so far that had to wait.
     pub throttled: u64,

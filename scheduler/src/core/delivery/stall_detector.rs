@@ -11,8 +11,8 @@ const STALLED_AFTER: Duration = Duration::from_secs(1);
 pub enum QueueState {
     /// The connection has taken all deliveries and waits for more.
     Empty,
-    /// Deliveries are queued. Holds the total number that the connection has taken so far, which shows whether it makes
-    /// progress.
+    /// The connection is not asking for more deliveries, so any that are queued have to wait. Holds the total number
+    /// that the connection has taken so far, which shows whether it makes progress.
     Waiting(u64),
 }
 
@@ -23,7 +23,7 @@ pub enum ReadState {
     Idle,
     /// The connection has taken all deliveries after it was stalled.
     Resumed,
-    /// Deliveries are queued, but the connection does not count as stalled yet.
+    /// The connection is not waiting for more deliveries, but has made progress recently.
     Busy,
     /// The sidecar does not read, so its queued deliveries should go to other streams. This is returned at every check
     /// while the stall lasts, because the leader keeps sending deliveries until it learns of it.

@@ -15,7 +15,8 @@ const OVERHEAD: usize = 224;
 /// saves.
 const KEPT_CONTENT: usize = 256;
 
-/// Content above this many bytes is replicated and stored in parts, so that a large job does not delay the others.
+/// Content above this many bytes is replicated and stored in parts, so that a large job does not delay the others. That
+/// needs store format 2.
 pub const MAX_INLINE: usize = 256 << 10;
 /// Size in bytes of each part of an upload but the last. The layout of the stored rows depends on this value.
 pub const PART: usize = 512 << 10;
@@ -39,7 +40,7 @@ pub struct Version(pub u64);
 /// The part of a job that does not change until the job is replaced.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Spec {
-    /// See [`Target::key`].
+    /// The job's unique key in the store, which [`Target::key`] builds from its target and name.
     pub key: Arc<str>,
     pub target: Target,
     /// Name of the workflow or activity, for its concurrency limit.
@@ -116,7 +117,8 @@ impl Job {
         Arc::new(Self { spec: spec.into(), omitted: self.spec.content.len(), ..**self })
     }
 
-    /// The size in bytes of the job in a delivery or a stored row. For a stub, this includes the omitted content.
+    /// Upper bound on the size in bytes of the job in a delivery or a stored row. For a stub, this includes the omitted
+    /// content.
     pub fn inline_size(&self) -> usize {
         self.spec.inline_size() + self.omitted
     }

@@ -12,7 +12,8 @@ pub const MAX_KEY_LENGTH: usize = 512;
 /// recover them.
 const SEPARATOR: &str = "||";
 
-/// Extracts the namespace from a key or a key prefix. This is safe because no namespace contains the separator.
+/// Extracts the namespace from a key or a key prefix. This relies on the namespace not containing the separator, which
+/// holds for every Kubernetes namespace.
 pub(in crate::core) fn namespace(key: &str) -> &str {
     key.split(SEPARATOR).nth(1).unwrap_or_default()
 }

@@ -1,12 +1,12 @@
 //! The schedule and retry policy that a sidecar requests for a job, and the reasons for rejecting them. The error texts
-//! are upstream's.
+//! are upstream's where it has the same check.
 
 use jiff::SignedDuration;
 
 use schedule::ScheduleError;
 
 /// Maximum length in bytes of a text such as the schedule, which is parsed again after each tick. A cron expression
-/// that lists every value of all six fields has 500 bytes.
+/// that lists every value of all six fields has 526 bytes.
 pub const MAX_TEXT_LENGTH: usize = 1024;
 
 /// The shortest retry interval that daprd's workflow engine uses.
@@ -19,13 +19,14 @@ const QUICK_RETRIES: u32 = 100;
 /// them unchanged.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Request {
-    /// See [`Schedule`](crate::core::Schedule). Without one the job is delivered once, at its due time.
+    /// The cron expression or interval at which the job recurs; see [`Schedule`](crate::core::Schedule). Without one
+    /// the job is delivered once, at its due time.
     pub schedule: Option<String>,
     /// The time of the first tick. Without it, the first tick is the schedule's first match.
     pub due_time: Option<String>,
     /// The latest possible time of a tick. A duration counts from the due time, if there is one.
     pub ttl: Option<String>,
-    /// Total number of ticks.
+    /// Maximum number of ticks, including the first.
     pub repeats: Option<u32>,
     /// What to do after a failed delivery. The default is three retries, a second apart.
     pub failure_policy: Option<FailurePolicy>,

@@ -73,8 +73,9 @@ pub fn is_activity_result(actor_type: &str, namespace: &str, name: &str, request
     app_id.is_some_and(|app_id| !app_id.contains('|')) && name.starts_with(ACTIVITY_RESULT) && is_brief(request, now)
 }
 
-/// Whether a reminder is harmless to the app that receives it: it is due once, within `SOON` of now, and retried at a
-/// moderate interval. So it cannot loop, linger in that app's quota, or be backdated far ahead of its other reminders.
+/// Whether a reminder is due once, within `SOON` of now, and retried at a moderate interval, if at all. So it cannot be
+/// retried in a tight loop, wait in the receiving app's quota for a distant due time, or be backdated far ahead of that
+/// app's other reminders. The number of retries is not limited.
 fn is_brief(request: &Request, now: Timestamp) -> bool {
     let Request { schedule: None, repeats: None, ttl: None, due_time: Some(due_time), failure_policy } = request else {
         return false;

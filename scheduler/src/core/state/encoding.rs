@@ -17,7 +17,7 @@ pub enum Unreadable {
     /// The bytes are not a valid protobuf message.
     #[error(transparent)]
     Encoding(#[from] prost::DecodeError),
-    /// A message lacks a required field.
+    /// A message lacks a required field, or has a time that is out of range.
     #[error("{0} is missing")]
     Missing(&'static str),
 }

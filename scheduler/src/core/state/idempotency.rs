@@ -1,7 +1,8 @@
 //! Recognises retried requests, so that they take effect only once.
 //!
 //! A replica retries a request if it loses the leader before the answer, and these retries carry an id. A sidecar
-//! retries the calls that it cancelled in order to reconnect. Those have no id, and are recognised by their contents.
+//! retries the calls that it cancelled in order to reconnect. Those have no id. Only the retried creation of a job is
+//! recognised, by its contents, so that it does not fail because the job already exists.
 
 use std::collections::{HashSet, VecDeque};
 use std::time::Duration;

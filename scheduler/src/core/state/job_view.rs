@@ -76,7 +76,7 @@ impl JobView {
         Self { rows: self.rows.apart(), ..*self }
     }
 
-    /// The version of the job that was stored last.
+    /// The highest version that has been assigned so far. No stored job has a higher one.
     pub fn last_version(&self) -> Version {
         self.last_version
     }

@@ -44,7 +44,7 @@ pub enum JobRecord {
     },
     /// Deletes the job with this key.
     Delete(Arc<str>),
-    /// Records the end of a delivery by setting the job's progress. It is ignored unless `trigger` is the job's current
+    /// Sets the job's progress, usually at the end of a delivery. It is ignored unless `trigger` is the job's current
     /// delivery.
     Settle {
         key: Arc<str>,
@@ -78,7 +78,8 @@ impl JobRecord {
 
     /// Returns the same change with a request id, so that it has no effect when `request` is retried.
     ///
-    /// Only a `Put` carries an id in all releases. So a deletion becomes the `Put` of an empty job without a tick.
+    /// `Put` is the only record whose id every release understands. So a deletion becomes the `Put` of an empty job
+    /// without a tick, and the other records are returned unchanged.
     #[must_use]
     pub fn once(mut self, request: RequestId) -> Self {
         if let Self::Delete(key) = &self
@@ -214,7 +215,7 @@ impl Jobs {
         self.size
     }
 
-    /// All namespaces with jobs.
+    /// All namespaces with jobs or unused uploads.
     pub fn namespaces(&self) -> BTreeSet<Arc<str>> {
         self.sizes.keys().cloned().collect()
     }
@@ -268,7 +269,7 @@ impl Jobs {
     }
 
     /// Applies a record, and returns the change to its job, if any. A retried request changes nothing, and neither does
-    /// a late or repeated `Settle`.
+    /// a late or repeated `Settle`. A `Put` whose upload is incomplete stores no job.
     pub fn apply(&mut self, record: JobRecord) -> Result<Option<Change>, AlreadyExists> {
         match record {
             JobRecord::Put { spec, progress, existing, request } => {

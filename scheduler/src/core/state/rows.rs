@@ -1,7 +1,7 @@
 //! An ordered key-value map of bytes, made of a table on disk and an in-memory overlay of the changes since. A
 //! *checkpoint* writes the overlay to the table.
 //!
-//! A row that is added and removed between two checkpoints never reaches the disk. That is typical of the reminder for
+//! A row that is added and removed between two checkpoints never reaches the table. That is typical of the reminder for
 //! a step of a workflow.
 
 use std::fmt::Debug;
