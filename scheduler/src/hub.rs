@@ -13,6 +13,7 @@
 //! | `followers`, `follower_queue`, `leader_link` | the state of these connections at both ends |
 //! | `messages` | converts the messages on them |
 //! | `streams` | the streams of this replica |
+//! | `outbox` | the queue of deliveries for each of these streams |
 //! | `reads` | reads jobs from disk for the dispatcher |
 //! | `writer` | batches records into log entries, and proposes them |
 //! | `times` | timeouts for the loss of a leader or follower |
@@ -76,7 +77,7 @@ pub struct HubParts {
     pub address: Arc<str>,
     /// Number of replicas in the configuration.
     pub configured_replicas: usize,
-    /// Whether this replica places actors.
+    /// Whether this replica is willing to place actors.
     pub offer: watch::Receiver<Offer>,
     pub limits: Limits,
     pub metrics: Metrics,
@@ -157,7 +158,8 @@ impl Hub {
         Self { simulated_window: Some(window), ..self }
     }
 
-    /// Runs until `stop` is cancelled, then closes all streams.
+    /// Runs until `stop` is cancelled, then closes all streams. Fails earlier if the stored jobs cannot be read, or
+    /// Raft stops.
     pub async fn run(mut self, stop: CancellationToken) -> Result<(), BoxError> {
         // An error during shutdown is ignored: other tasks stop at the same time, and close their channels.
         if let Some(Err(error)) = stop.run_until_cancelled(self.work()).await
@@ -225,7 +227,8 @@ impl Hub {
         [due, congestion, self.writer.pause()].into_iter().flatten().min()
     }
 
-    /// The periodic check of the disk, leadership, connections, stalled streams, list of replicas and metrics.
+    /// The periodic check of the disk, leadership, connections, streams, due jobs, list of replicas and metrics. It
+    /// also lets the writer retry after a failure, and wakes the callers that wait for a drain or a withdrawal.
     fn check(&mut self) -> Result<(), DiskError> {
         self.parts.replica.machine.with(|state| state.jobs().check())?;
         self.check_leadership();

@@ -204,7 +204,8 @@ impl JobStore {
 
     /// Writes all records or none, and returns the result of each. Refuses new jobs if a size limit is exceeded.
     ///
-    /// The content of large jobs is written first, in parts that are interleaved with the records of other requests.
+    /// From store format 2 on, the content of large jobs is written first, in parts that are interleaved with the
+    /// records of other requests.
     pub async fn write(&self, mut records: Vec<JobRecord>) -> Result<Vec<ApplyResult>, Refusal> {
         if !self.leads() {
             return Err(Refusal::NotLeading);

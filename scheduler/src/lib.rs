@@ -1,6 +1,7 @@
 //! The scheduler: stores jobs and reminders, and delivers each on a stream of a sidecar when it is due.
 //!
-//! Read [`core`] first: it decides everything and does no I/O. `docs/adr/0003-scheduler-core.md` has the reasons.
+//! Read [`core`] first: it makes the decisions about jobs and deliveries, and does no I/O.
+//! `docs/adr/0003-scheduler-core.md` has the reasons.
 //!
 //! | task | owns | receives from | sends to | ends when |
 //! |---|---|---|---|---|
@@ -76,7 +77,8 @@ use crate::storage::paths::{STORE_FILE, UPSTREAM_FOLDER};
 use crate::takeover::{TakeoverTask, UpstreamFolder};
 
 /// Time limit for a shutdown, which covers the last delivery results, the leadership transfer, and closing all streams.
-/// It is below the 15 s that sidecars expect.
+/// It is below the 15 s that sidecars expect. In Kubernetes, the time to wait for other replicas during a scale-down is
+/// added to it.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(14);
 /// Interval of HTTP/2 keepalive PINGs, as in upstream. A sidecar that gets PINGs this often sends none itself.
 const PING_INTERVAL: Duration = Duration::from_secs(3);
@@ -113,7 +115,8 @@ pub struct Scheduler {
     faults: Faults,
 }
 
-/// Runs the scheduler until a signal.
+/// Runs the scheduler until a signal arrives or a task fails. If the store has failed or is being repaired, the process
+/// restarts in place instead of returning.
 pub async fn run(config: Config) -> Result<(), BoxError> {
     tracing::info!("Starting Dapr Scheduler Service -- version {} -- commit {}", runtime::VERSION, runtime::commit());
     runtime::refuse_root(config.root_allowed)?;
@@ -229,7 +232,7 @@ async fn listen(config: &Config) -> Result<(TcpListener, SocketAddr), BoxError> 
     Ok((listener, address))
 }
 
-/// Serves the port for sidecars once there is a certificate.
+/// Serves the port for sidecars once there is a certificate, or at once without mTLS.
 async fn serve_sidecars(
     (listener, admission): (TcpListener, Admission),
     server: SidecarServer,

@@ -1,4 +1,4 @@
-//! The scheduler's Prometheus metrics. Their names, types and labels are an API, and most are upstream's.
+//! The scheduler's Prometheus metrics. Their names, types and labels are an API, and many are upstream's.
 
 pub(crate) mod backlog;
 mod etcd;
@@ -23,7 +23,8 @@ pub use health::Health;
 pub use limits::Limits;
 pub use without_sidecar::WithoutSidecar;
 
-/// The label `type` of the job metrics: `job` for the job of an app, `actor` for a reminder.
+/// The label `type` of the job metrics: `job` for the job of an app, `actor` for a reminder, and `unknown` for a
+/// refused request without a target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 pub struct Kind {
     r#type: &'static str,
@@ -146,8 +147,8 @@ impl Metrics {
         metrics
     }
 
-    /// Creates the series of the job counters with the value 0. Otherwise Prometheus's `rate` would miss the jobs that
-    /// were counted before a series' first sample.
+    /// Creates the series of the counters for scheduled jobs and for deliveries with the value 0. Otherwise
+    /// Prometheus's `rate` would miss the jobs that were counted before a series' first sample.
     fn start_at_zero(&self) {
         let Self { created, not_created, triggered, failed, undelivered, given_up, .. } = self;
         for family in [created, not_created, triggered, failed, undelivered, given_up] {

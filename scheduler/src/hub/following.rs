@@ -58,7 +58,7 @@ impl Hub {
         }
     }
 
-    /// Tells the leader if this replica starts or stops placing actors.
+    /// Tells the leader if this replica's offer to place actors has changed.
     pub(super) fn check_offer(&mut self) {
         let offer = self.parts.offer.borrow().clone();
         if offer != self.listed.offer {
@@ -103,8 +103,9 @@ impl Hub {
         match message {
             LeaderMessage::Leads(asked) => {
                 self.leader_link.confirmed(asked);
-                // The heartbeat was sent after the stream reports, so its reply shows that the leader knows them.
-                // Dropping the senders wakes the callers of `end_streams`.
+                // A reply shows that the leader has the reports that were sent before that heartbeat. Any reply counts
+                // here as the confirmation that the streams are closed. Dropping the senders wakes the callers of
+                // `end_streams`.
                 self.leaving.clear();
             }
             LeaderMessage::Deliver(Delivery { stream, job }) => match job.map(codec::read_job) {

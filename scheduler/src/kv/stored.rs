@@ -23,7 +23,7 @@ pub enum Unusable {
     /// A required field is missing.
     #[error("{0} is missing")]
     Missing(&'static str),
-    /// The job is invalid, for example without a target or too large.
+    /// The job is invalid, for example because it has no target or its payload cannot be decoded.
     #[error(transparent)]
     Refused(#[from] Refusal),
     /// The job's key does not match the target in its metadata, so a request with that metadata would not find the job.

@@ -13,9 +13,9 @@ use tokio::time::{Instant, sleep};
 use tonic::Code;
 
 const PAUSE: Duration = Duration::from_millis(500);
-/// How long the command waits for the replica's first answer.
+/// How long the command retries failed calls before the replica's first answer. A running call has no timeout.
 const FIRST_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long the command waits for each later answer. The replica may be restarting meanwhile.
+/// How long the command retries failed calls after each answer. The replica may be restarting meanwhile.
 const RESTART_TIMEOUT: Duration = Duration::from_mins(5);
 
 /// Shows the state of all replicas, verifies the store of a running one, and repairs it: from the other replicas, or from
@@ -70,7 +70,7 @@ impl Repair {
                 }
                 Err(_) => {}
             }
-            // Poll, because the replica answers each call at once and sends no notifications.
+            // Poll, because the replica takes one step for each call and sends no notifications.
             sleep(PAUSE).await;
         }
     }

@@ -23,7 +23,8 @@ use crate::replica::clock;
 use crate::storage::ballast;
 use crate::storage::paths::{folder_of, former_name};
 
-/// Maximum number of automatic repairs within an hour. A disk that needs more needs a person to look at it.
+/// No repair starts automatically after this many within an hour, including those that a user asked for. A disk that
+/// needs more needs a person to look at it.
 const MAX_REPAIRS: usize = 3;
 const REPAIRS: &str = "repairs";
 const KEEP: &str = "keep";

@@ -172,7 +172,8 @@ impl RepairTask {
     }
 
     /// If the store is closed and was not repaired at once, finds out how much of it is readable. The result goes into
-    /// this replica's reports, so that the stores of all replicas can be compared.
+    /// this replica's reports, so that the stores of all replicas can be compared. A replica that is the only one skips
+    /// this.
     async fn appraise(&self, memory: &mut Memory) -> Result<(), BoxError> {
         let is_due = memory.touched.elapsed() >= REOPEN_SOON || memory.command.is_some();
         if self.origin == Origin::StandIn
@@ -203,7 +204,8 @@ impl RepairTask {
         Err(obstacle.into())
     }
 
-    /// Transfers leadership if this replica has it, and then asks the leader to remove this replica from the cluster.
+    /// Asks the leader to remove this replica from the cluster. If this replica leads, it first tries to transfer
+    /// leadership, at most once per `TRANSFER_PAUSE`.
     async fn retire(&self, memory: &mut Memory) -> Result<(), NotRetired> {
         if self.replica.leads() && Instant::now() >= memory.next_transfer {
             memory.next_transfer = Instant::now() + TRANSFER_PAUSE;

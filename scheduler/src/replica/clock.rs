@@ -101,8 +101,8 @@ impl Clock {
         self.wall().duration_since(used)
     }
 
-    /// Records that the clock has shown `time` before, so that jobs may have been planned from it. If it lies in the
-    /// future, `take_setback` reports it.
+    /// Records that the clock has shown `time` before, so that jobs may have been planned from it. If it lies more than
+    /// `MAX_CLOCK_SKEW` in the future, `take_setback` reports it.
     pub fn has_shown(&self, time: Timestamp) {
         let mut keeping = self.0.lock();
         keeping.latest = keeping.latest.max(time);

@@ -1,5 +1,5 @@
 //! The leader's response to wrong clocks. It transfers leadership if the other replicas outvote its own clock. After
-//! the time has gone back, it reschedules the jobs that were planned while the time was ahead.
+//! the time has gone back, it reschedules the retries and recurring jobs that were planned while the time was ahead.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -59,7 +59,8 @@ pub async fn run(replica: Replica, jobs: JobStore, stop: CancellationToken) -> R
     stop.run_until_cancelled(work).await.unwrap_or(Ok(()))
 }
 
-/// Reschedules all jobs whose due times were computed while the clock was ahead. Returns their number.
+/// Reschedules the retries and recurring jobs whose due times were computed while the clock was ahead. Returns their
+/// number. A first tick that has its own due time is not moved.
 async fn rewind(jobs: &JobStore) -> Result<usize, Refusal> {
     let (mut next, mut count) = (Some(Arc::default()), 0);
     while let Some(from) = next {

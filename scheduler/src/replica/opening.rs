@@ -1,7 +1,8 @@
 //! Opens the store, and starts this replica's Raft node.
 //!
-//! If the store cannot be used, a *stand-in* starts instead: a node without jobs that answers probes and
-//! `scheduler repair`, and is never ready.
+//! If the store is damaged, or its disk is full or failing, a *stand-in* starts instead: a node without jobs that
+//! answers probes and `scheduler repair`, and is never ready. Other errors, such as missing permissions, make the start
+//! fail.
 
 use std::io;
 use std::path::Path;

@@ -2,7 +2,7 @@
 //! ended. Its JSON body describes the replica's state.
 //!
 //! `/healthz` only shows that the process runs. The pod's readiness probe is `/healthz?member`, which also answers 200
-//! if there is no leader. Otherwise Kubernetes would not continue a rolling update of the StatefulSet.
+//! if no leader can be expected. Otherwise Kubernetes would not continue a rolling update of the StatefulSet.
 
 use axum::extract::State;
 use axum::http::StatusCode;

@@ -19,8 +19,8 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
 /// What happens to this replica's address for sidecars after the process has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AddressFate {
-    /// The address refuses connections until the replica returns. The replica stays in the list of replicas, so a quick
-    /// restart cancels no jobs on other replicas.
+    /// The address refuses connections until the replica returns. The replica stays in the list of replicas for a grace
+    /// period, so a quick restart cancels no jobs on other replicas.
     Stays,
     /// The address stops answering, like the IP of a deleted pod. A sidecar that still dials it waits 20 s, so the
     /// replica first has itself removed from the list.

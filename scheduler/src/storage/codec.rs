@@ -15,13 +15,14 @@ use crate::core::{Existing, Job, JobRecord, Jobs, RequestId, UploadId};
 pub struct ProposalId {
     /// The term of the leader.
     pub term: u64,
-    /// Counts the proposals of the leader in this term.
+    /// Counts the proposals of the leader's process. It does not start again with each term.
     pub number: u64,
 }
 
 impl ProposalId {
     /// The id of all entries that import the jobs of upstream's scheduler. It cannot collide with a normal proposal,
-    /// because a leader's term is at least 1.
+    /// because a leader's term is at least 1. Entries that raise the format or hold a record of actor placement have
+    /// this id too.
     pub const TAKEOVER: Self = Self { term: 0, number: 0 };
 }
 

@@ -30,7 +30,8 @@ const IN_MEMORY: u64 = 4;
 /// Upper bound in bytes on the jobs that are loaded at once. It leaves room for encoding overhead, so that they still
 /// fit into a snapshot of format 1.
 const MAX_IN_MEMORY: usize = MAX_SNAPSHOT / 8 * 7;
-/// Bytes of Raft log that are kept after a checkpoint, for replicas that are slightly behind.
+/// Bytes of Raft log that are kept after a checkpoint, for replicas that are slightly behind. A small volume keeps
+/// less.
 const LOG_KEPT: u64 = 64 << 20;
 /// While a replica catches up, the log may grow to the usable space divided by this number.
 const LOG_SHARE: u64 = 10;
