@@ -1,7 +1,7 @@
 //! Prometheus metrics of actor placement. Their names are a public API, and the first four fields of [`Metrics`] also
 //! exist in upstream's placement. The help texts in the `register_*` functions say what each one measures.
 //!
-//! The series of a namespace exist from its first stream until the leader removes the empty namespace.
+//! The series of a namespace exist only on the leader, until it removes the empty namespace or stops leading.
 
 mod in_scheduler;
 mod values;
@@ -124,8 +124,8 @@ impl Metrics {
         metrics
     }
 
-    /// Registers the metrics of a scheduler that places actors. The Raft metrics are left out, because the scheduler
-    /// has its own.
+    /// Registers the metrics of a scheduler that places actors. The Raft metrics other than `raft_leader_status` are
+    /// left out, because the scheduler has its own.
     pub fn register_in_scheduler(registry: &mut Registry) -> Self {
         let in_scheduler = InScheduler::register(registry.sub_registry_with_prefix("dapr_scheduler_placement"));
         let metrics = Self { in_scheduler, ..Self::unregistered() };

@@ -50,7 +50,7 @@ pub fn message(wire: WireHost) -> Message {
     Message { operation, version: wire.version, entities }
 }
 
-/// Encodes an order as a gRPC message, which all of its streams share.
+/// Encodes an order as a gRPC message. All streams that get the order share these bytes.
 pub fn frame(order: &Order, replication_factor: i64) -> Bytes {
     let (operation, tables) = match order {
         Order::Lock(_) => ("lock", None),

@@ -2,7 +2,8 @@
 //!
 //! A server that refuses new clients at its limit can be blocked by anybody who reaches it. With this crate, a new
 //! client *displaces* (evicts) an existing one instead, preferably from the IP address that holds the most. A flood
-//! therefore displaces its own clients. The server chooses the unit: connections, handshakes or bytes.
+//! therefore mostly displaces its own clients. The new client is refused only if it asks for too much, or if no
+//! existing one may be displaced. The server chooses the unit: connections, handshakes or bytes.
 //!
 //! ```
 //! use client_limits::{Bounds, Displaceable, Limiter, Newcomer};

@@ -1,7 +1,8 @@
 //! Admission control: decides which connections are served, and holds the limits for connections and requests.
 //!
 //! Limits that apply to the whole server are shared among namespaces. A namespace may use two thirds of what the others
-//! leave free, so that no namespace can lock the others out.
+//! leave free, so that no namespace can lock the others out. A server for clients without certificates limits its
+//! connections by IP address instead.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -25,7 +26,7 @@ pub const CONNECTIONS: usize = 32_768;
 /// Default limit for the connections of one identity from one address. A sidecar has two during its start and one
 /// afterwards. Pods on the host network of a node share an address.
 const CONNECTIONS_PER_PEER: usize = 128;
-/// Default limit for the bytes of requests that are still arriving. Sidecars send a few hundred at once.
+/// Default limit for the bytes of requests that are still arriving. Most requests have only a few hundred bytes.
 const REQUEST_BYTES: usize = 64 << 20;
 /// Default limit on the total number of calls in flight and open streams, not counting the first `Limits::free` of each
 /// connection.
@@ -36,11 +37,12 @@ const REQUESTS: usize = 32_768;
 pub(crate) struct Limits {
     /// Maximum number of concurrent calls and streams.
     pub(crate) streams: u32,
-    /// Number of concurrent calls and streams that are always accepted, and do not count toward the namespace's share.
+    /// Number of concurrent calls and streams that do not count toward the namespace's share of all requests.
     pub(crate) free: usize,
     /// A peer that sends no request after its handshake is disconnected after this time.
     pub(crate) first_request: Duration,
-    /// Whether a connection is closed as soon as it becomes idle. Otherwise an idle one is closed only to make room.
+    /// Whether a connection is closed once it becomes idle after a request. Otherwise an idle one is closed only to
+    /// make room.
     pub(crate) closes_idle: bool,
     /// Time without traffic after which a PING is sent.
     pub(crate) keepalive_interval: Duration,
@@ -106,8 +108,10 @@ pub struct Counted {
 }
 
 impl Admission {
-    /// Creates the admission for a server whose clients have no certificates and send few requests. At a limit, a new
-    /// connection evicts one from the address with the most connections, preferably one without a running call.
+    /// Creates the admission for a server whose clients have no certificates and send few requests. `bounds` takes the
+    /// place of `total` and `per_peer`. At its address's limit, a new connection evicts an idle one of that address. At
+    /// the total limit, it evicts one from the address with the most, preferably an idle one. It is refused if none may
+    /// be evicted.
     pub fn of_anonymous_clients(bounds: Bounds) -> Self {
         Self { anonymous: Some(AnonymousClients::new(bounds)), limits: ANONYMOUS_LIMITS, ..Self::default() }
     }
@@ -202,8 +206,7 @@ impl Admission {
         is_refused
     }
 
-    /// Admits a connection. Returns `None` if its peer or namespace is at its limit, and no idle connection can be
-    /// evicted.
+    /// Admits a connection. Returns `None` if it would exceed a limit, and no other connection can be evicted for it.
     pub fn admit(&self, peer: &Peer) -> Option<Admitted> {
         if let Some(anonymous) = &self.anonymous {
             return anonymous.admit(peer, &self.counters).map(Arc::new).map(Admitted::Anonymous);
@@ -245,7 +248,8 @@ impl Admitted {
         }
     }
 
-    /// Marks the connection as busy until the result is dropped.
+    /// Marks the connection of a client without a certificate as busy until the result is dropped. Returns `None` for
+    /// other connections.
     pub(crate) fn call(&self) -> Option<RunningCall> {
         match self {
             Self::Peer(_) => None,

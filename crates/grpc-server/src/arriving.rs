@@ -22,7 +22,7 @@ use crate::pool::{Pool, Tenant};
 use crate::service::RequestBody;
 use crate::unfinished::refusal;
 
-/// Bytes of each request that are exempt from the quota. Most requests are smaller, and so are always accepted.
+/// Bytes of each request that are exempt from the quota. Most requests are smaller, so the quota never refuses them.
 const FREE: usize = 1 << 10;
 /// Size of the prefix of a gRPC message, in bytes: the compression flag and the length.
 pub const PREFIX: usize = 5;

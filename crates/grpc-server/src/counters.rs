@@ -16,7 +16,8 @@ pub struct Counters {
 }
 
 impl Counters {
-    /// Connections refused because their peer had too many.
+    /// Connections refused because their peer had too many. On a server for clients without certificates, this counts
+    /// the refusals at the total limit too.
     pub fn refused_for_peer(&self) -> u64 {
         self.refused_for_peer.get()
     }
@@ -26,12 +27,12 @@ impl Counters {
         self.refused_in_total.get()
     }
 
-    /// Requests refused because their namespace had too many unfinished ones.
+    /// Requests refused because their namespace had too many unfinished ones, or too many bytes still arriving.
     pub fn refused_requests(&self) -> u64 {
         self.refused_requests.get()
     }
 
-    /// Connections closed in favour of newer ones.
+    /// Connections of clients without certificates that were closed in favour of newer ones.
     pub fn displaced(&self) -> u64 {
         self.displaced.get()
     }

@@ -31,13 +31,13 @@ pub trait ErasedConnection: Send + Sync {
         running: Option<RunningCall>,
     ) -> BoxFuture<'static, Result<Response<Body>, Infallible>>;
 
-    /// See [`Connection::given_up`].
+    /// Resolves when the service wants to abort the connection. See [`Connection::given_up`].
     fn given_up(&self) -> BoxFuture<'_, ()>;
 
-    /// See [`Connection::last_read`].
+    /// The timestamp to update whenever the peer sends something. See [`Connection::last_read`].
     fn last_read(&self) -> Option<LastRead>;
 
-    /// See [`Connection::ended`].
+    /// Tells the service how the connection has ended. See [`Connection::ended`].
     fn ended(&self, end: End);
 }
 

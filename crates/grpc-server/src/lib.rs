@@ -1,6 +1,6 @@
 //! A gRPC server with limits, for clients with or without certificates.
 //!
-//! hyper implements HTTP/2. This crate accepts connections, limits their number for each peer, sets all limits of hyper
+//! hyper implements HTTP/2. This crate accepts connections, limits their number for each peer, sets the limits of hyper
 //! and h2 explicitly, and reports to the service how each connection ended. During shutdown it closes the connections
 //! one after the other, so that ten thousand sidecars do not reconnect at the same moment. The server of tonic does not
 //! tell how a connection ended, and closes all of them at once.

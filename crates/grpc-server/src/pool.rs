@@ -7,7 +7,7 @@ use std::net::IpAddr;
 use identity::{Namespace, Peer};
 
 /// A tenant may hold at most this multiple of what remains free. So a single tenant can have two thirds of the total.
-/// Each further one gets less, but something always remains for a tenant that has nothing yet.
+/// Each further one gets less, so a few greedy tenants still leave room for others.
 const SHARE: usize = 2;
 
 /// A group of peers that share one quota.

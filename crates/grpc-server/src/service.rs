@@ -16,7 +16,7 @@ use crate::LastRead;
 /// How a connection ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum End {
-    /// The connection was closed regularly, so the peer received everything.
+    /// The connection was closed regularly, so the peer is assumed to have received everything.
     InOrder,
     /// The connection broke, so the peer may not have received the last messages.
     Broken,
@@ -44,7 +44,8 @@ pub trait Connection: Send + Sync + 'static {
         None
     }
 
-    /// Called after the connection with all its calls and streams has ended.
+    /// Called after the connection has ended, when nothing more is sent on it. Not called for a connection that is
+    /// still open when the server's time for shutting down runs out.
     fn ended(&self, end: End);
 }
 

@@ -36,8 +36,8 @@ impl UnfinishedRequests {
         Self { of_connection: Mutex::new(0), turned: Notify::new(), free, pool, tenant: Tenant::of(peer), counters }
     }
 
-    /// Counts a request until the returned guard is dropped. If the namespace is at its limit, returns the status to
-    /// answer with.
+    /// Counts a request until the returned guard is dropped. If the connection's exempt requests are used up and the
+    /// namespace is at its limit, returns the status to answer with.
     pub fn begin(self: &Arc<Self>) -> Result<Unfinished, Status> {
         let mut of_connection = self.of_connection.lock();
         if *of_connection >= self.free && self.pool.lock().take(&self.tenant, 1).is_err() {

@@ -118,7 +118,7 @@ impl TrustAnchors {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<(), webpki::Error> {
-        // Expired anchors are left out, because webpki does not check them.
+        // Anchors that are not valid now are left out, because webpki does not check an anchor's validity.
         let roots: Vec<TrustAnchor<'_>> = self
             .anchors
             .iter()

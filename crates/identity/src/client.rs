@@ -1,7 +1,8 @@
 //! Connects to gRPC servers, with TLS or in plaintext.
 //!
 //! The connector does TLS itself, so that a server is identified by its SPIFFE ID and not by its host name. SNI
-//! contains the host of the address. Like other gRPC clients, it refuses servers that do not negotiate `h2`.
+//! contains the host of the address, unless that is an IP address. With TLS, the connector refuses servers that do not
+//! negotiate `h2`, as other gRPC clients do.
 
 use std::future::Future;
 use std::io;

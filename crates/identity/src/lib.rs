@@ -7,7 +7,7 @@
 //!
 //! | task | owns | receives | sends | ends |
 //! |---|---|---|---|---|
-//! | [`workload::Task`] | trust anchors, own certificate | anchor file, sentry's answers | both, through watch channels | stop, or refused first certificate |
+//! | [`workload::Task`] | anchors, certificate | anchor file, sentry's answers | what it owns | on stop or failure |
 //! | [`server::Incoming`] | listener, handshakes | sockets | connections | when dropped |
 //!
 //! ```

@@ -1,6 +1,7 @@
 //! The error of parsing a SPIFFE ID or one of its parts.
 
-/// Why a text is not a valid SPIFFE ID, trust domain or path segment. The messages are those of go-spiffe.
+/// Why a text is not a valid SPIFFE ID, trust domain or path segment. Except for `Shape`, the messages are those of
+/// go-spiffe.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum NameError {
     /// The text is empty.

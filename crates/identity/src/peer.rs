@@ -1,7 +1,8 @@
 //! The other end of a connection, as verified in the TLS handshake.
 //!
-//! tonic attaches the [`Peer`] of a connection to each request as an extension. The handshake accepts any valid SPIFFE
-//! ID. Whether it is a Dapr identity is checked here, so that the service can answer with its own gRPC status.
+//! tonic's server attaches the [`Peer`] of a connection to each request as an extension. The handshake accepts any
+//! valid SPIFFE ID. Whether it is a Dapr identity is checked here, so that the service can answer with its own gRPC
+//! status.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -63,7 +64,8 @@ impl Peer {
     }
 }
 
-/// The peer of a request. `None` if the connection was not accepted by [`crate::server`].
+/// The peer of a request. `None` unless the server has attached it, as tonic's does for connections from
+/// [`crate::server`].
 pub fn of<T>(request: &tonic::Request<T>) -> Option<&Peer> {
     request.extensions().get::<Peer>()
 }

@@ -72,7 +72,8 @@ impl Security {
 }
 
 impl Task {
-    /// Requests and renews the certificate until `stop` is cancelled. In plaintext it only waits for `stop`.
+    /// Requests and renews the certificate until `stop` is cancelled. Fails if the request for the first certificate
+    /// fails permanently. In plaintext it only waits for `stop`.
     pub async fn run(self, stop: CancellationToken) -> Result<(), WorkloadError> {
         if let Some(task) = self.0 {
             return task.run(stop).await;

@@ -4,8 +4,8 @@
 //! limited too. At that limit, a new handshake displaces (aborts) one from the IP address that has the most, preferably
 //! the one that has waited longest for its client. So silent clients cannot lock others out.
 //!
-//! Failed handshakes are counted and dropped; the stream of connections never ends. Dropping the listener closes the
-//! socket and aborts the handshakes in flight.
+//! Connections whose handshake fails are dropped; the stream of connections never ends. Dropping the listener closes
+//! the socket and aborts the handshakes in flight.
 
 mod connection;
 mod counters;
@@ -40,8 +40,8 @@ pub use refused::refusal_delay;
 const HANDSHAKES: Bounds = Bounds { total: 12_288, per_address: 1024 };
 /// Worst-case memory of one handshake, in bytes: the client sends as much as it is allowed to, and then stalls.
 const HANDSHAKE_MEMORY: u64 = 64 << 10;
-/// The handshakes of one listener may use at most `1 / MEMORY_PART` of the container's memory limit. A service has up
-/// to three ports with TLS.
+/// The handshakes of one listener may use at most `1 / MEMORY_PART` of the container's memory limit, but
+/// `HANDSHAKES.per_address` of them are allowed however low that limit is. A service has up to three ports with TLS.
 const MEMORY_PART: u64 = 8;
 /// Max number of connections that have sent nothing yet, further capped at a quarter of the open-file limit. Each needs
 /// only about 1 KiB, so they have a limit of their own and do not displace handshakes.
@@ -127,7 +127,8 @@ impl Incoming {
         Arc::clone(&self.listener.counters)
     }
 
-    /// Sets the timeout of a handshake, counted from the moment the connection is accepted. The default is 20 s.
+    /// Sets the timeout of a handshake, counted from the moment the connection is accepted. The default is 20 s. A
+    /// client that sends nothing at all times out after a random 50 to 100 % of it.
     #[must_use]
     pub fn handshake_limit(mut self, limit: Duration) -> Self {
         self.listener.handshake_limit = limit;

@@ -102,7 +102,7 @@ impl SpiffeId {
     }
 }
 
-/// Namespace, app id and the remaining path, if the path starts with `/ns/`.
+/// Namespace, app id and the remaining path, if the path starts with `/ns/<namespace>/<app id>`.
 fn segments(uri: &SpiffeUri) -> Option<(&str, &str, Option<&str>)> {
     let mut rest = uri.path().strip_prefix("/ns/")?.splitn(3, '/');
     Some((rest.next()?, rest.next()?, rest.next()))

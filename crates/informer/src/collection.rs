@@ -1,6 +1,7 @@
 //! A collection of Kubernetes objects, with the requests for its lists and watches.
 //!
-//! Objects stay raw JSON. Only name and version are decoded, so that one bad object cannot break a list or watch.
+//! Objects stay raw JSON. Only namespace, name and version are decoded, so that one bad object cannot break a list or
+//! watch.
 
 use http::Request;
 use kube::api::{ApiResource, ListParams, WatchParams};

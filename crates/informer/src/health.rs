@@ -7,10 +7,11 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// State of an informer.
+/// State of an informer. A successful list does not yet change it to `Watching`: that needs a watch that has delivered
+/// a change, or has stayed open for 10 s.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum State {
-    /// Nothing was listed yet.
+    /// The initial state, until the first watch works or another state applies. The first list may already be complete.
     Starting,
     /// A watch delivers all changes.
     Watching,
@@ -31,7 +32,8 @@ pub struct Health {
     pub is_synced: bool,
     /// When the API server last confirmed that the known objects are current; at first, when the informer was created.
     pub alive_at: Instant,
-    /// Whether the last failure was a missing permission.
+    /// Whether the last failure was a missing permission or an unsupported verb. It is kept after the informer has
+    /// recovered.
     pub is_forbidden: bool,
     /// The text of the last failure. It is kept after the informer has recovered.
     pub last_error: Option<Arc<str>>,

@@ -147,7 +147,7 @@ impl<T: Send, M: FnMut(&Object<'_>) -> Option<T> + Send, E: FnMut(Event<T>) + Se
             };
             let step = self.schedule.next_step(&outcome, !self.version.is_empty(), rand::random());
             self.record(&outcome);
-            // The pause is zero while lists and watches succeed.
+            // Normally there is no pause between a list and its watch, or after a steady watch has ended.
             sleep(step.pause).await;
             next = step.next;
         }

@@ -1,10 +1,11 @@
 //! Decides whether an informer lists or watches next, and how long it pauses before. It does no I/O, and gets the
 //! jitter of a pause as an input.
 //!
-//! - Consecutive failures double the pause. A watch that delivers an event, or that stays open for a while, resets it.
+//! - Consecutive failures double the pause. A watch that delivers a change, or that stays open for a while, resets it.
 //! - Lists cost the API server far more than watches, so they have a backoff of their own. A watch resets that only by
 //!   staying open, so that one that breaks after each event does not cause a flood of lists.
-//! - When the `resourceVersion` has expired, the first list follows without a pause.
+//! - When the `resourceVersion` has expired, a list follows without a pause. Further lists back off, until a watch has
+//!   stayed open again.
 //! - If watching is forbidden, the informer polls with periodic lists instead. An API server that has just started may
 //!   forbid everything for a moment, so watching is tried again after the first poll, and later only seldom.
 
@@ -90,7 +91,7 @@ pub(crate) struct Schedule {
 }
 
 impl Schedule {
-    /// Whether a request has failed, and nothing has reset the backoff since.
+    /// Whether a failure has raised the backoff, and nothing has reset it since.
     pub(crate) fn is_failing(&self) -> bool {
         self.failures > 0
     }

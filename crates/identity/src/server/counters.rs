@@ -36,7 +36,8 @@ impl Counters {
         }
     }
 
-    /// Number of handshakes that the client or the server rejected.
+    /// Number of handshakes that the client or the server rejected. Clients that just close the connection, or exceed
+    /// the limit on bytes, are not counted.
     pub fn failed(&self) -> u64 {
         self.failed.get()
     }

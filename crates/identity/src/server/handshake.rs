@@ -59,7 +59,7 @@ impl AcceptedConnection {
         heard.map_err(|_elapsed| self.counters.time_out(self.remote)).ok().map(|_| self)
     }
 
-    /// Does the handshake within the listener's timeout. A failure is counted and logged, and returns `None`.
+    /// Does the handshake within the listener's timeout. After a failure, logs it and returns `None`.
     ///
     /// `tell` reports which side is waiting, so that a limiter can choose which handshake to abort. It is called with
     /// [`Displaceable::ForFairness`] when the client begins to wait for the server, and with [`Displaceable::Always`]
@@ -96,7 +96,7 @@ impl AcceptedConnection {
 ///
 /// Most of the CPU time goes into signatures: the server makes one, and verifies those of the client's certificates. So
 /// before each step, the handshake acquires one of the `cpu_permits` of its address and yields to the runtime. Only a
-/// few handshakes of one address then run before other tasks do, and a flood delays only its own address.
+/// few handshakes of one address then run before other tasks do, and a flood delays mainly its own address.
 async fn accept(
     tcp: Metered,
     tls: Arc<ServerConfig>,

@@ -60,7 +60,8 @@ impl Listener {
         poll_fn(|cx| self.poll_accept(cx)).await
     }
 
-    /// Closes a connection after [a delay](super::refusal_delay), so that its client cannot retry in a tight loop.
+    /// Closes a connection after [a delay](super::refusal_delay), so that its client cannot retry in a tight loop. It
+    /// is closed at once if too many refused connections are already waiting.
     pub fn refuse(&mut self, accepted: AcceptedConnection) {
         self.refused.add(accepted.tcp);
     }

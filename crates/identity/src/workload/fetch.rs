@@ -1,7 +1,8 @@
 //! Requests an SVID (a certificate for this service) from sentry, each time with a new key and on a new connection.
 //!
 //! Connecting is retried until it succeeds, because sentry may start later than this service. The token is sent only to
-//! a server that has proved to be sentry. The request itself is retried a few times after a transient error.
+//! a server that has proved to be sentry. The request itself is retried a few times after a transient error, but not
+//! after its own timeout.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -46,7 +47,7 @@ pub enum FetchError {
     /// Sentry was not reached, or did not answer.
     #[error("sentry did not answer in time")]
     Late,
-    /// Sentry refused the request.
+    /// The call failed with a gRPC status: sentry refused the request, or the connection broke.
     #[error("error from sentry SignCertificate: {}: {}", .0.code(), .0.message())]
     Refused(Box<Status>),
     /// The signed certificate is unusable.

@@ -48,8 +48,8 @@ pub struct Timing {
     /// Max time between two checks of whether the renewal is due. One long timer would not notice a jump of the wall
     /// clock.
     pub clock_check: Duration,
-    /// Min time between two requests. It prevents a busy loop if a new certificate is already past half of its
-    /// lifetime.
+    /// Min time from getting a certificate to renewing it, which prevents a busy loop if it is already past half of its
+    /// lifetime. It is also the backoff between attempts to get the first certificate.
     pub min_request_interval: Duration,
 }
 

@@ -61,7 +61,8 @@ impl Task {
         self
     }
 
-    /// Runs until stopped. Fails if sentry permanently refuses the first SVID.
+    /// Runs until stopped. Fails if the request for the first SVID fails permanently, for example because sentry
+    /// refuses it or the token is unreadable.
     pub async fn run(self, stop: CancellationToken) -> Result<(), WorkloadError> {
         let Self { options, svid, anchors, on_ready } = self;
         let renewal = Renewal::new(&options, &svid, anchors.subscribe());
@@ -172,7 +173,7 @@ impl<'a> Renewal<'a> {
     }
 
     /// Waits until half of the SVID's lifetime has passed or the trust anchors change, but at least for
-    /// `min_request_interval`.
+    /// `min_request_interval`. An SVID that is not valid yet is due after that minimum.
     async fn until_due(&mut self, svid: &Svid) {
         let least = Instant::now() + self.timing.min_request_interval;
         loop {
