@@ -1,4 +1,5 @@
-//! Runs short-lived programs. If one fails, the error contains the end of its output.
+//! Runs programs and waits for them to exit. If a program fails, the functions that capture or log its output quote the
+//! end of that output in their error.
 
 use std::fs::File;
 use std::io::Write;

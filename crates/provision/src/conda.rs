@@ -52,7 +52,7 @@ impl Package {
 
     /// Returns the folder with the programs, and installs the package if it is not in the cache.
     pub fn install(&self, cache: &Cache) -> Result<PathBuf> {
-        // Only one installation runs at a time, because they share one download folder.
+        // This process runs only one installation at a time, because all share one download folder.
         static TURN: Mutex<()> = Mutex::new(());
         let entry = Entry { name: self.name, version: self.version, recipe: b"conda-forge" };
         let installed = cache.get(&entry, |to, log| {

@@ -41,7 +41,8 @@ pub fn elapsed() -> Duration {
     STARTED.elapsed()
 }
 
-/// Prints the heading of one of the numbered steps of `make run`. The script `e2e/run` prints those of steps 1 and 2.
+/// Prints the heading of one of the numbered steps of `make run`, and nothing in other runs. The script `e2e/run`
+/// prints those of steps 1 and 2.
 pub fn heading(number: u8, doing: &str) {
     if let Ok(steps) = std::env::var(STEPS_VARIABLE) {
         say(format!("== Step {number} of {steps}: {doing}"));

@@ -11,8 +11,9 @@ use crate::progress::say;
 /// Backoff before each retry, in seconds.
 const PAUSES: [u64; 4] = [2, 5, 15, 30];
 
-/// Lowercase substrings by which programs report a timeout or a lost connection. The bare word "timeout" is not listed,
-/// because errors quote command lines, whose flags may contain it.
+/// Lowercase substrings by which programs report a temporary error, such as a timeout, a lost connection or an
+/// unavailable server. The bare word "timeout" is not listed, because errors quote command lines, whose flags may
+/// contain it.
 const TEMPORARY: [&str; 27] = [
     // Any program.
     "timed out",
@@ -58,13 +59,13 @@ impl Display for Permanent {
     }
 }
 
-/// Returns the last line of an error's text that reports a timeout or a lost connection, if there is one.
+/// Returns the last line of an error's text that reports a temporary error, such as a timeout, if there is one.
 pub fn temporary_cause(text: &str) -> Option<&str> {
     text.lines().rfind(|line| TEMPORARY.iter().any(|words| line.to_lowercase().contains(words)))
 }
 
-/// Runs `step` up to five times, with backoff, until it succeeds. Only timeouts and lost connections are retried; any
-/// other error is returned at once.
+/// Runs `step` up to five times, with backoff, until it succeeds. Only errors whose text looks temporary, such as a
+/// timeout or a lost connection, are retried. Any other error, and one marked [`Permanent`], is returned at once.
 pub fn retried<T>(step: impl FnMut() -> Result<T>) -> Result<T> {
     with_pauses(&PAUSES, step)
 }

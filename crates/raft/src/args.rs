@@ -1,4 +1,5 @@
-//! Flags and environment variables that the replicated services share, with upstream's names and defaults.
+//! Flags and environment variables that the replicated services share. Those that upstream has too keep its names and
+//! defaults.
 
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -122,7 +123,7 @@ pub enum IdentityError {
     /// The mode is unknown.
     #[error("invalid value for mode: value should be standalone or kubernetes, got {0:?}")]
     Mode(String),
-    /// There is no token for sentry.
+    /// `DAPR_SENTRY_TOKEN_FILE` is set but empty.
     #[error(transparent)]
     Token(#[from] TokenError),
 }

@@ -143,7 +143,8 @@ impl Node {
     /// Whether this member is ready, so that a rolling update may stop the next one.
     ///
     /// It is ready if it leads, or if it is a voter that has caught up with the leader. It is also ready if no leader
-    /// can be expected, because only the next step of the rollout may then bring one.
+    /// can be expected, because only the next step of the rollout may then bring one. That does not apply to a member
+    /// that has lost the use of its log and has not rejoined yet.
     pub fn is_ready(&self) -> bool {
         let (status, metrics) = (self.status(), self.metrics());
         let (applied, members) = (metrics.last_applied, &metrics.membership_config);
@@ -251,13 +252,14 @@ impl Node {
         }
     }
 
-    /// Completes a membership change that an earlier leader left in joint consensus.
+    /// Completes a membership change that an earlier leader left in joint consensus. Does nothing while this node
+    /// refuses writes.
     pub(crate) async fn finish_change(&self) -> Result<(), Refusal> {
         let Some(_writing) = self.gate().enter().await else { return Ok(()) };
         self.service.changes.finish_interrupted().await
     }
 
-    /// Removes members that are permanently gone.
+    /// Removes members that are permanently gone. Does nothing while this node refuses writes.
     pub(crate) async fn remove(&self, gone: &BTreeSet<NodeId>) -> Result<(), Refusal> {
         let Some(_writing) = self.gate().enter().await else { return Ok(()) };
         self.service.changes.remove(gone).await

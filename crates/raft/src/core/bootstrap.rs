@@ -1,7 +1,8 @@
 //! Decides whether a member without a log bootstraps a cluster or joins one.
 //!
-//! A cluster is bootstrapped only if all members in the configured list answer and none has a log. The member whose
-//! name sorts first then does it. A majority of answers is not enough, because the list may be outdated.
+//! Without `--force-new-cluster`, a cluster is bootstrapped only if all members in the configured list answer and none
+//! has a log. The member whose name sorts first then does it. A majority of answers is not enough, because the list may
+//! be outdated.
 
 use std::collections::BTreeMap;
 
@@ -27,7 +28,8 @@ pub struct ClusterView<'a> {
     pub me: &'a str,
     /// The answers of the other configured members, by name.
     pub others: BTreeMap<&'a str, Answer>,
-    /// `--force-new-cluster` is set: bootstrap even if other members do not answer, or a minority of them has logs.
+    /// `--force-new-cluster` is set: bootstrap unless another member leads, or a majority of all members answers and
+    /// has logs.
     pub forced: bool,
 }
 

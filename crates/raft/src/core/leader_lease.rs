@@ -2,6 +2,7 @@
 //!
 //! A member that accepts a leader's message refuses to vote for anyone else for a fixed time after *receiving* it. The
 //! leader's lease is shorter and counts from *sending* it, so the lease expires before another leader can be elected.
+//! The exception is a leadership transfer, which the leader itself starts.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};

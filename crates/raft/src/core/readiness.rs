@@ -11,7 +11,8 @@ use super::{Answer, Moment, majority};
 
 /// Time allowed for an election. Members that can elect a leader at all do so within it.
 const ELECTIONS: Duration = Duration::from_secs(10);
-/// How long to wait for an unreachable member that the quorum needs. Kubernetes waits equally long for a lost node.
+/// How long to wait for an unreachable member that the quorum needs, while a majority of the members answers.
+/// Kubernetes waits equally long for a lost node.
 const RETURN: Duration = Duration::from_mins(5);
 
 /// Tracks for how long a member has found no leader, and whether one can still be expected.

@@ -1,7 +1,8 @@
 //! Decides from openraft's state whether this node may act as the leader. It must hold a valid lease, and have applied
 //! all entries that may have been committed before.
 //!
-//! The same task stops the node if openraft's *core*, its main loop, stalls, or if the store must no longer be used.
+//! The same task stops the node if openraft's *core*, its main loop, stalls, if the store must no longer be used, or if
+//! the node has bootstrapped a cluster of its own although it belongs to another.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -26,8 +27,8 @@ use crate::{HEARTBEAT, LEADER_LEASE};
 
 /// Interval of checks whether the leader lease has expired.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
-/// Minimum interval between two reads of openraft's metrics with a durable state, unless the vote changes. Without it
-/// the task would wake for each log entry.
+/// Minimum interval between two reads of openraft's metrics with a durable state, unless the vote changes or no leader
+/// is known. Without it the task would wake for each log entry.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(50);
 /// Number of consecutive checks (30 s in total) without activity of openraft's core, after which the node assumes that
 /// its disk hangs, and fails. Checks are counted instead of time, so that a suspended process does not reach the limit.

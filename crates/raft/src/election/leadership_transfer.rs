@@ -22,7 +22,8 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Node {
     /// Prepares this node for shutdown: from now on it refuses writes and starts no election. If it leads, it also
-    /// transfers leadership to the most up-to-date voter, and returns when another member leads, or after a timeout.
+    /// transfers leadership to another voter, preferably the most up-to-date one, and returns when that has succeeded
+    /// or failed.
     pub async fn transfer_leadership(&self) {
         self.raft().runtime_config().elect(false);
         if !self.gate().shut(CALL_TIMEOUT).await {
@@ -32,7 +33,8 @@ impl Node {
     }
 
     /// Transfers leadership to a voter that has an undamaged store and whose name satisfies `wanted`, and continues as
-    /// a follower. Returns whether another member leads now. Without such a voter nothing changes.
+    /// a follower. Returns whether the transfer succeeded. Nothing changes if there is no such voter, or if this node
+    /// does not lead.
     pub async fn step_aside(&self, wanted: impl Fn(&str) -> bool) -> bool {
         let (peers, liveness) = (self.peers(), self.liveness());
         let followers = liveness.followers(liveness.now().saturating_sub(LEADER_LEASE));
@@ -81,7 +83,8 @@ impl Node {
     async fn ask_successors(&self, successors: &[Successor]) -> bool {
         let mut metrics = self.raft().metrics();
         let limit = Instant::now() + HANDOVER_TIMEOUT;
-        // Each member is asked twice, unless it is about to stop as well.
+        // A member that accepts is asked again until the timeout. After a failed request the next member is asked. Each
+        // may fail twice, but one that refuses, for example because it is stopping too, is not asked again.
         let mut to_ask: VecDeque<_> = successors.iter().chain(successors).map(|successor| &successor.contact).collect();
         while let Some(successor) = to_ask.front().copied()
             && Instant::now() < limit

@@ -107,12 +107,13 @@ impl Liveness {
         self.signs.lock().goal.is_some_and(|goal| applied >= Some(goal))
     }
 
-    /// Records that this node is a voter and has a leader, which resets the [`Leaderless`] state.
+    /// Resets the [`Leaderless`] state, because this node looks for no leader: it is a voter and has one, is about to
+    /// stop, or cannot use its store.
     pub fn settled(&self) {
         self.signs.lock().leaderless.has_leader();
     }
 
-    /// See [`Leaderless::answered`].
+    /// Records a round of probes, to decide whether a leader can still be expected. See [`Leaderless::answered`].
     pub fn members_answered(&self, answers: &[Answer], patience: Duration) {
         self.signs.lock().leaderless.answered(answers, self.now(), patience);
     }
@@ -145,12 +146,12 @@ impl Liveness {
         self.signs.lock().acknowledgements.accepted(term, by, sent);
     }
 
-    /// See [`Acknowledgements::matches`].
+    /// Records that the member `by` has the entries up to `index`. See [`Acknowledgements::matches`].
     pub fn matches(&self, term: u64, by: NodeId, index: u64) {
         self.signs.lock().acknowledgements.matches(term, by, index);
     }
 
-    /// See [`Acknowledgements::matched`].
+    /// Returns the match index of the member `by` in `term`. See [`Acknowledgements::matched`].
     pub fn matched(&self, term: u64, by: NodeId) -> Option<u64> {
         self.signs.lock().acknowledgements.matched(term, by)
     }
@@ -160,7 +161,7 @@ impl Liveness {
         self.signs.lock().members = members;
     }
 
-    /// See [`Acknowledgements::is_spare`].
+    /// Whether the quorum can do without the follower `member`. See [`Acknowledgements::is_spare`].
     pub fn is_spare(&self, term: u64, leader: NodeId, member: NodeId) -> bool {
         let signs = self.signs.lock();
         signs.acknowledgements.is_spare(term, signs.members.membership().get_joint_config(), leader, member)
@@ -191,7 +192,7 @@ impl Liveness {
         self.signs.lock().retires = true;
     }
 
-    /// See [`Liveness::retire`].
+    /// Whether this node has asked to be removed. See [`Liveness::retire`].
     pub fn retires(&self) -> bool {
         self.signs.lock().retires
     }

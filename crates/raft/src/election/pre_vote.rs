@@ -1,4 +1,4 @@
-//! Lets this node stand for election only while a majority has no leader.
+//! Lets this node stand for election on its own initiative only while a majority has no leader.
 //!
 //! A candidate begins a new term, and the current leader steps down when it sees that term. So a member that was
 //! suspended or partitioned would depose a healthy leader when it returns. The Raft thesis prevents this with Pre-Vote.

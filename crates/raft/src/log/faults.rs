@@ -19,8 +19,8 @@ const EIO: [&str; 2] = ["(os error 5)", "Os { code: 5,"];
 pub struct Faults(Arc<Mutex<BTreeMap<Health, String>>>);
 
 impl Faults {
-    /// Classifies an I/O error on one of the store's files. Returns `None` if it points to the setup and not the store,
-    /// such as a missing permission.
+    /// Classifies an I/O error on one of the store's files. Returns `None` for an error that shows no fault of the
+    /// store, such as a missing permission.
     pub fn kind_of(error: &io::Error) -> Option<Health> {
         match error.kind() {
             ErrorKind::StorageFull | ErrorKind::QuotaExceeded => Some(Health::Full),

@@ -4,8 +4,9 @@
 //! write-ahead log in the folder `<file>.d/log`.
 //!
 //! Everything that Raft relies on is durable when a call returns, or when the [`writer`] reports it. Two values need no
-//! fsync of their own and become durable with the next write: a snapshot of entries that are still in the log, and the
-//! commit index, which is only a hint. File I/O runs on blocking threads, so a hanging disk delays only its caller.
+//! fsync of their own and become durable with a later write: a snapshot of entries that are still in the log, and the
+//! commit index, which is only a hint. Async methods do their file I/O on blocking threads, so a hanging disk delays
+//! only its caller.
 
 mod entries;
 mod format;
@@ -167,7 +168,8 @@ pub enum Origin {
     /// The member's regular store: its first, or a replacement whose repair is complete. The member may bootstrap a
     /// cluster.
     Own,
-    /// A new store that replaces a damaged one. The member may join a cluster, but not bootstrap one.
+    /// A new store that replaces a damaged one. The member may join a cluster, but bootstraps one only with
+    /// `--force-new-cluster`.
     Replacement,
     /// A placeholder while the real store cannot be used. The member only answers status probes, and may ask the leader
     /// to remove it.
@@ -353,7 +355,7 @@ impl Store {
     }
 
     /// Returns the log's positions relative to a follower whose match index is `matched`. Returns `None` unless sizes
-    /// are tracked.
+    /// are tracked, the last entry is in memory, and a commit index is known.
     pub(crate) fn progress(&self, matched: u64) -> Option<Progress> {
         let last = self.shared.tail.lock().last();
         let last = last.filter(|_| self.is_tracked())?;
@@ -365,7 +367,8 @@ impl Store {
         self.shared.tail.lock().sizes.as_ref().map_or(0, |sizes| sizes.between(after, last))
     }
 
-    /// See [`LogSizes::last_to_purge`](crate::core::LogSizes::last_to_purge).
+    /// Returns the index up to which the log should be purged now, if any. Always `None` unless sizes are tracked. See
+    /// [`LogSizes::last_to_purge`](crate::core::LogSizes::last_to_purge).
     pub(crate) fn last_to_purge(&self, snapshot: u64, needed: Option<u64>) -> Option<u64> {
         self.shared.tail.lock().sizes.as_ref()?.last_to_purge(snapshot, needed)
     }
@@ -375,7 +378,8 @@ impl Store {
         *self.shared.committed.lock()
     }
 
-    /// Reads the identity of the log. If the log is empty, creates a new member without a cluster.
+    /// Reads the identity of the log. If the store has no vote, entry or snapshot, this draws and persists a new node
+    /// id, without a cluster.
     pub fn identify(&self) -> Result<Identity, StorageError> {
         let identify = || -> Io<_> {
             *self.shared.committed.lock() = self.stored_commit()?;
@@ -432,8 +436,8 @@ impl Store {
         self.raw(key)?.map(|bytes| decode(&bytes)).transpose()
     }
 
-    /// Runs a write transaction. It uses two-phase commit unless the disk is slow. Without that, redb mistakes a
-    /// flipped bit in its last commit for a power cut, and silently rolls back to the previous commit.
+    /// Runs a write transaction. On a file it uses two-phase commit, unless the disk is slow. Without two-phase commit,
+    /// redb mistakes a flipped bit in its last commit for a power cut, and silently rolls back to the previous commit.
     fn write(&self, durability: Durability, run: impl FnOnce(&WriteTransaction) -> Io<()>) -> Io<()> {
         let mut write = self.db.begin_write()?;
         write.set_two_phase_commit(matches!(self.medium, Medium::File) && !self.shared.is_slow.load(Ordering::Relaxed));

@@ -60,7 +60,8 @@ impl Addresses {
         self.listed.contains_key(name)
     }
 
-    /// Remembers a member that contacted this node or leads its cluster, if the list lacks it.
+    /// Remembers a member that contacted this node or leads its cluster, if the list lacks it. New ones are ignored
+    /// while `MAX_UNLISTED` are known.
     pub fn remember(&self, member: Member) {
         let mut unlisted = self.unlisted.lock();
         let is_new = member.name != self.own_name && !self.lists(&member.name);
@@ -75,7 +76,7 @@ impl Addresses {
         self.unlisted.lock().retain(|name, member| !names.contains(name) || member.last_seen.elapsed() < GONE_AFTER);
     }
 
-    /// All other members that this node knows.
+    /// All listed and unlisted members except this node. The membership in Raft's log is not consulted.
     pub fn others(&self) -> Vec<Member> {
         let unlisted = self.unlisted.lock();
         let learnt = unlisted.iter().map(|(name, member)| (name, &member.address));

@@ -87,7 +87,8 @@ impl MembershipTask {
         Self { node, started: Instant::now(), waiting: None, foreign: None, lost_majority }
     }
 
-    /// Runs until stopped. Fails if the cluster cannot continue.
+    /// Runs until stopped. Fails after an error of the store or of Raft, or if the cluster has permanently lost its
+    /// quorum and this node's log is only in memory.
     pub async fn run(mut self, stop: CancellationToken) -> Result<(), BoxError> {
         let node = self.node.clone();
         tokio::select! {
@@ -270,8 +271,8 @@ impl MembershipTask {
         Ok(())
     }
 
-    /// Checks whether a majority of the cluster is permanently lost. A member that answers with another node id has
-    /// lost its log, and its vote.
+    /// Checks whether a majority of the cluster is permanently lost. If so, fails if the log is only in memory, and
+    /// otherwise logs a warning. A member that answers with another node id has lost its log, and its vote.
     fn check_majority(&self, others: &[Probed]) -> Result<(), MajorityLost> {
         // A member that cannot use its store may still get it back.
         let usable =

@@ -51,7 +51,9 @@ impl MembershipChanges {
         Self { raft, formats: FormatGuard::new(peers.store.clone()), peers, changing: Arc::default() }
     }
 
-    /// See [`Node::common_format`](crate::Node::common_format).
+    /// Returns the newest storage format that all members can read, and for a while requires it of joining members.
+    /// Returns `None` if a member does not answer, or the membership is changing. See
+    /// [`Node::common_format`](crate::Node::common_format).
     pub(crate) async fn common_format(&self) -> Option<u32> {
         let (format, members) = self.readable_format().await?;
         // `FormatGuard` checks any member that joins after this point.
@@ -213,8 +215,9 @@ impl MembershipChanges {
         Ok(stopping.into_iter().map(|(id, _)| id).chain(silent).collect())
     }
 
-    /// Removes all node ids with the name of `damaged`, so that this member may discard its store. Refuses unless the
-    /// other reachable voters are a majority of all voters and configured members, including those under repair.
+    /// Removes all node ids with the name of `damaged`, so that this member may discard its store. Refuses if the
+    /// leader's store is damaged too, or the member does not confirm its damage. Also refuses if another voter or
+    /// configured member is missing, and the remaining reachable voters are no majority of all of them.
     pub(crate) async fn remove_damaged(&self, damaged: &Member) -> Result<(), Status> {
         let (peers, _changing) = (&self.peers, self.changing.lock().await);
         let asked = peers.liveness.now();
@@ -245,7 +248,7 @@ impl MembershipChanges {
         self.remove_from(&members, &gone).await
     }
 
-    /// Removes these members. The last voter always stays.
+    /// Removes these members. Fails, and removes none, if no voter would remain.
     pub(crate) async fn remove(&self, gone: &BTreeSet<NodeId>) -> Result<(), Status> {
         let _changing = self.changing.lock().await;
         let members = self.members().await?;

@@ -22,15 +22,15 @@ pub struct LocalNode {
     /// `ip:port` of this node; empty if it is not known.
     pub direct: String,
     pub addresses: Addresses,
-    /// See [`Discovery`](crate::Discovery).
+    /// An address that leads to any member, such as that of a Service. See [`Discovery`](crate::Discovery).
     pub any_member: Option<String>,
     pub shrinking: Shrinking,
     /// The newest storage format that this node can read.
     pub newest_format: u32,
     /// The node had a log of its cluster when it started.
     had_log: bool,
-    /// Whether the node was started with `--force-new-cluster`. If so, it ignores appends from the rest of its old
-    /// cluster.
+    /// Whether the node was started with `--force-new-cluster`. If so, appends from another cluster's leader do not
+    /// count as evidence that it belongs there.
     is_forced: bool,
     cluster: Mutex<Option<ClusterId>>,
     /// Locked for reading while messages of the cluster are handled.

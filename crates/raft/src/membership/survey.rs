@@ -20,7 +20,8 @@ impl Node {
         self.store().possible_loss()
     }
 
-    /// Probes all known members, and returns their reports with this member's first.
+    /// Probes the configured members and those that have become known since the start, and returns their reports with
+    /// this member's first.
     pub async fn survey(&self) -> Vec<Report> {
         let ask = |member: Member| async move { (member.name.clone(), self.peers().probe(&member).await) };
         let mut states = join_all(self.local().addresses.others().into_iter().map(ask)).await;

@@ -14,7 +14,7 @@ use crate::core::{LogLimits, LogSizes};
 use crate::transport::codec;
 use crate::types::{Entry, LogId, StorageError};
 
-/// Size limit of the entries that are read at once, unless a single record is larger.
+/// A batched read stops once its entries have this many bytes, so its last entry may exceed the limit.
 pub(super) const BATCH_BYTES: usize = 1 << 20;
 
 /// Decodes the entry in a row of the write-ahead log.

@@ -19,6 +19,7 @@ use crate::types::{Entry, LogId, StorageError, Types, Vote};
 
 impl Store {
     /// Reads the entries in `range` from memory and the disk, stopping once they add up to at least `most` bytes.
+    /// Unless `most` is `usize::MAX`, the result may also end early, where the cached entries begin.
     async fn read(&self, range: Range<u64>, most: usize) -> Result<Vec<Entry>, StorageError> {
         let recent = self.shared.tail.lock().read(&range, most);
         let older = range.start..recent.first().map_or(range.end, |entry| entry.log_id.index);

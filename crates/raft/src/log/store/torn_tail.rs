@@ -70,7 +70,8 @@ pub fn end_of(file: &[u8]) -> End {
 
 impl Store {
     /// Returns the size in bytes of the incomplete write that [`Store::open_to_read`] ignored, if there was one. The
-    /// size is 0 if the log's newest file is empty or missing.
+    /// size is 0 if the log's newest file is empty or missing. If synced bytes are missing from the log's end, returns
+    /// their number if it is larger.
     pub fn torn_bytes(&self) -> Option<usize> {
         self.shared.stopped_wal.get()?.1
     }

@@ -138,7 +138,8 @@ impl Store {
         *self.shared.holdings.lock() = Some(holdings);
     }
 
-    /// See [`Store::stand_in_for`].
+    /// The data summary of the unusable store that this placeholder stands in for. `None` until [`Store::stand_in_for`]
+    /// has set it.
     pub fn closed_holdings(&self) -> Option<Holdings> {
         *self.shared.holdings.lock()
     }

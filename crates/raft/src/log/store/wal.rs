@@ -105,7 +105,7 @@ impl Wal {
     }
 
     /// A non-blocking [`Wal::append`]. Returns the arguments as `Err` if the append might need a new file, or the log
-    /// is locked by a reader.
+    /// is locked by another thread.
     pub fn try_append(&self, rows: Vec<Row>, flushed: Flushed) -> Result<io::Result<()>, (Vec<Row>, Flushed)> {
         let bytes: usize = rows.iter().map(|(_, row)| row.len() + ROW_OVERHEAD).sum();
         let Some(mut files) = self.0.try_lock().filter(|files| bytes < files.room) else { return Err((rows, flushed)) };
