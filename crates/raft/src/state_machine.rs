@@ -105,7 +105,7 @@ impl<A> Machine<A> {
         look(&mut self.state.lock().application)
     }
 
-    /// Returns once entries were applied since the last call. Only one caller may wait.
+    /// Returns once entries were applied, or a snapshot was installed, since the last call. Only one caller may wait.
     pub async fn applied(&self) {
         self.applied.notified().await;
     }
@@ -142,7 +142,8 @@ pub(crate) trait Replicated: Send + Sync + 'static {
     fn build_snapshot(&self) -> BoxFuture<'_, Result<Snapshot, StorageError>>;
     fn install_snapshot(&self, meta: Meta, data: SnapshotData) -> BoxFuture<'_, Result<(), StorageError>>;
     fn current_snapshot(&self) -> BoxFuture<'_, Result<Option<Snapshot>, StorageError>>;
-    /// See [`StateMachine::replace_cluster`].
+    /// Applies the whole log, and turns the result into the state of the new cluster `cluster`, whose only member is
+    /// `node`. See [`StateMachine::replace_cluster`].
     fn replace_cluster(&self, cluster: ClusterId, node: NodeId, me: &Member) -> Result<(), StorageError>;
 }
 

@@ -1,7 +1,7 @@
 //! Carries requests to other members over gRPC.
 //!
-//! This directory has both ends of the Raft port: `network` sends requests, and `service` answers them. Each request
-//! names its cluster and its member.
+//! This directory has both ends of the Raft port: `network` sends requests, and `service` answers them. A request names
+//! the sender's cluster and the member that it is meant for.
 
 pub mod batching;
 mod client;

@@ -40,7 +40,7 @@ pub enum Work {
 pub struct Member {
     /// `--id` of the member. Does not change when it loses its log.
     pub name: String,
-    /// `host:port` that the member gave when it joined.
+    /// `host:port` of the member's Raft port, as the member announces it.
     pub address: String,
 }
 

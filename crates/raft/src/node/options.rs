@@ -27,9 +27,11 @@ pub struct Options {
     /// Disaster recovery after a permanent loss of quorum: start a new single-member cluster from this node's log. A
     /// node without a log bootstraps a cluster even if other members do not answer.
     ///
-    /// Ignored if the old cluster turns out to be alive, or if the previous start also had this option.
+    /// Ignored if the old cluster turns out to be alive. A node with a log also ignores it if its previous start had
+    /// this option too.
     pub force_new_cluster: bool,
-    /// Number of log entries between two snapshots; 2,000 by default.
+    /// Number of log entries after which a snapshot is due; 2,000 by default. A durable state may take one earlier,
+    /// depending on the size of its log and its unsaved changes.
     pub snapshot_after: Option<u64>,
 }
 
@@ -43,16 +45,18 @@ pub struct Discovery {
 }
 
 /// The policy by which the leader removes voters. Under every policy, a member that lost its log replaces its old node
-/// id when it rejoins.
+/// id when it rejoins, and a member with a damaged store can ask to be removed.
 #[derive(Clone, Debug)]
 pub enum Shrinking {
-    /// Like `WhenUnlisted`, but stopping members are also removed if the smaller cluster then tolerates one more
-    /// failure. This can leave the state on a single disk, so use it only for state that can be rebuilt.
+    /// When a member stops, remove all stopping or unreachable voters, if the smaller cluster then tolerates one more
+    /// failure. This can leave the state on a single disk, so use it only for state that can be rebuilt. An unreachable
+    /// member that is missing from the leader's configured member list is eventually removed too.
     WhenMembersStop,
     /// Remove a member only if it is missing from the leader's configured member list, and stops or is unreachable.
     WhenUnlisted,
-    /// Remove a member only if the [`Roster`] no longer wants it. The member must also be stopping, or be unreachable
-    /// and missing from the leader's configured member list.
+    /// Remove a member only if the [`Roster`] no longer wants it. The member must also be stopping or unreachable. An
+    /// unreachable one that is still in the leader's configured member list is removed only when some member announces
+    /// that it stops.
     WhenUnwanted(Arc<dyn Roster>),
 }
 

@@ -29,8 +29,8 @@ use crate::{HEARTBEAT, MIN_ELECTION_TIMEOUT, VOTER_LEASE};
 
 /// Default number of log entries between two snapshots.
 const SNAPSHOT_AFTER: u64 = 2000;
-/// Number of entries that stay in the log although a snapshot covers them, so that a follower that lags slightly can
-/// catch up without the snapshot.
+/// Maximum number of entries that stay in the log although a snapshot covers them, so that a follower that lags
+/// slightly can catch up without the snapshot. It applies only to in-memory states.
 const KEEP_LOGS: u64 = 500;
 
 impl Node {

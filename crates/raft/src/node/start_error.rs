@@ -11,10 +11,10 @@ use crate::types::{StorageError, Types};
 /// Why a node cannot start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// The log is unreadable.
+    /// The store cannot be read or written.
     #[error("cannot read raft state")]
     Storage(#[from] StorageError),
-    /// This release cannot use the store.
+    /// The store cannot be used, for example because it is damaged or has a newer format.
     #[error(transparent)]
     Open(#[from] OpenError),
     /// The durable state is unreadable.

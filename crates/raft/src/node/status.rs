@@ -15,7 +15,8 @@ pub(crate) const STATE_EXPIRES: Duration = Duration::from_secs(1);
 /// Whether this node leads.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Leadership {
-    /// No leader is known.
+    /// No leader is known. Also the state of an elected node that lacks a valid lease, or is still applying earlier
+    /// entries.
     #[default]
     Unknown,
     /// Another node leads, as far as this one knows.

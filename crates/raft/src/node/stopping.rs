@@ -32,7 +32,8 @@ impl Node {
     }
 
     /// Tells the leader that this node is stopping. The [`Shrinking`](crate::Shrinking) policy decides whether the
-    /// leader removes it. Gives up after a timeout, or early if all other voters are stopping too.
+    /// leader removes it. Gives up after a timeout, or early if all other voters are stopping or unreachable. Does
+    /// nothing if the cluster has only one voter.
     pub async fn leave(&self) {
         let leaving = async {
             let mut alone = 0;
@@ -76,7 +77,7 @@ impl Node {
         join_all(answers).await.contains(&true)
     }
 
-    /// Like [`Node::shutdown`]. Also records where the log ends, so that the next start notices a loss.
+    /// Like [`Node::shutdown`]. Also tries to record where the log ends, so that the next start notices a loss.
     pub async fn close(&self) {
         self.shutdown().await;
         if !matches!(tokio::time::timeout(STOP_TIMEOUT, self.store().close()).await, Ok(Ok(()))) {

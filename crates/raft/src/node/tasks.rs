@@ -1,12 +1,14 @@
 //! The background tasks of a member. A service starts them with one call, and need not know them individually.
 //!
-//! | task | purpose | ends on |
+//! | task | purpose | main causes of failure |
 //! |---|---|---|
-//! | `raft-leadership` | tracks whether this node leads; starts checkpoints | shutdown, Raft error, a stall of 30 s |
-//! | `raft-pre-vote` | blocks elections if a quorum has a leader or the log lost its end | shutdown, unreadable log |
-//! | `raft-departed` | removes members that are permanently gone | shutdown |
-//! | `raft-campaign` | starts elections early, if the service opts in | shutdown, Raft error |
-//! | `raft-membership` | bootstraps or joins a cluster; tracks addresses | shutdown, permanent loss of quorum |
+//! | `raft-leadership` | tracks whether this node leads; starts checkpoints | Raft error, 30 s stall, barred store |
+//! | `raft-pre-vote` | blocks elections, such as while a quorum has a leader or the log lost its end | unreadable log |
+//! | `raft-departed` | removes members that are permanently gone | none |
+//! | `raft-campaign` | starts elections early, if the service opts in | Raft error |
+//! | `raft-membership` | bootstraps or joins a cluster; tracks addresses | store error, lost quorum (log in memory) |
+//!
+//! Each task runs until shutdown, unless it fails.
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;

@@ -67,7 +67,7 @@ impl IncomingCheckpoint {
         })
     }
 
-    /// Discards a partly received checkpoint if its last part arrived more than `age` ago.
+    /// Discards a partly received checkpoint if no part has arrived for longer than `age`.
     pub async fn drop_older_than(&self, age: Duration) {
         let Ok(mut partial) = self.partial.clone().try_lock_owned() else { return };
         if partial.as_ref().is_some_and(|partial| partial.last_part.elapsed() > age) {

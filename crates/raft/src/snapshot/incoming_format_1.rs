@@ -54,7 +54,7 @@ impl IncomingSnapshot {
         Ok(Progress { next, whole })
     }
 
-    /// Discards a partly received snapshot if its last part arrived more than `age` ago.
+    /// Discards a partly received snapshot if no part has arrived for longer than `age`.
     pub fn drop_older_than(&self, age: Duration) {
         self.0.lock().take_if(|partial| partial.last_part.elapsed() > age);
     }

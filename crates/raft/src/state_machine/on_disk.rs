@@ -20,11 +20,11 @@ use crate::state_machine::durable::{Durable, Incoming};
 use crate::transport::codec;
 use crate::types::{ClusterId, Entry, Member, NodeId, StorageError, Work};
 
-/// A checkpoint begins when the changes held in memory exceed this many bytes.
+/// A checkpoint is due when the changes held in memory exceed this many bytes.
 const UNSAVED_DUE: usize = 8 << 20;
 /// Applying entries waits for a checkpoint when the changes held in memory exceed this many bytes.
 const UNSAVED_LIMIT: usize = 32 << 20;
-/// A snapshot is taken when this many bytes of log have been applied since the last one.
+/// From format 2 on, a snapshot is due at the latest when this many bytes of log have been applied since the last one.
 const LOG_DUE: u64 = 32 << 20;
 /// The same threshold in format 1. If the last snapshot is larger than this, its size is the threshold.
 const LOG_DUE_IN_FORMAT_1: u64 = 64 << 20;

@@ -43,7 +43,8 @@ impl Credentials {
         Ok(Self { security, identity })
     }
 
-    /// Runs `work` once there is a certificate, or at once without mTLS. Returns if it is told to stop before.
+    /// Runs `work` once there is a certificate, or at once without mTLS. If `stop` is cancelled first, returns `Ok`
+    /// without running `work`.
     pub async fn when_ready(
         self,
         stop: CancellationToken,

@@ -39,8 +39,8 @@ const PART_TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout of a snapshot's last part grows by one second for every this many bytes of the snapshot, because the
 /// member installs the snapshot before it replies.
 const INSTALL_STEP: u64 = 8 << 20;
-/// For this long after an append with records, the leader sends no message that would only update the commit index. The
-/// next append or heartbeat carries the new index instead.
+/// For this long after an append with only records, the leader of a durable state sends no message that would only
+/// update the commit index. The next append or heartbeat carries the new index instead.
 const COMMIT_WAITS: Duration = Duration::from_millis(100);
 /// Pause before an unreachable member is tried again.
 const RETRY: Duration = Duration::from_millis(250);
@@ -72,8 +72,8 @@ impl Peers {
         }
     }
 
-    /// Returns the id of a member's last log entry. It sends a vote request for term 0, which the member must refuse,
-    /// because members of all releases include that id in their reply.
+    /// Returns the id of a member's last log entry. Members of all releases include that id in their reply to a vote
+    /// request, so this sends one for term 0, which the member is bound to refuse.
     pub(crate) async fn last_entry_of(&self, member: &Contact) -> Result<Option<LogId>, Status> {
         let request = VoteRequest::new(Vote::new(0, self.local.id), None);
         Ok(self.ask_vote(member, &request, PROBE_TIMEOUT).await?.last_log_id)

@@ -50,8 +50,8 @@ pub async fn bind(address: &str) -> Result<TcpListener, BoxError> {
     }
 }
 
-/// Makes one attempt to bind `address`. With a DNS name, the member listens on all addresses, because in a dual-stack
-/// cluster its own `/etc/hosts` and its peers' DNS may return different IP families.
+/// Makes one attempt to bind `address`. With a DNS name other than `localhost`, the member listens on all addresses,
+/// because in a dual-stack cluster its own `/etc/hosts` and its peers' DNS may return different IP families.
 async fn listen(address: &str) -> Result<TcpListener, BoxError> {
     let (host, port) = address.rsplit_once(':').ok_or("the port is missing")?;
     let is_literal = host == "localhost" || host.starts_with('[') || host.parse::<IpAddr>().is_ok();

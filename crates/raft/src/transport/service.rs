@@ -1,8 +1,8 @@
 //! Handles requests of other members.
 //!
-//! Every request names its cluster, and the node id and name of its receiver. Raft trusts all requests, so those for
-//! another member are refused here: an address may later belong to another member, and a member that lost its log must
-//! not answer for the old one.
+//! A request names its cluster, and the node id and name of its receiver. openraft trusts whatever it is given, so Raft
+//! messages for another member are refused here: an address may later belong to another member, and a member that lost
+//! its log must not answer for the old one.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -34,8 +34,8 @@ use crate::transport::codec::{self, Appended, Missing};
 use crate::transport::network::{Peers, too_new};
 use crate::types::{ClusterId, Entry, LogId, NodeId, Vote};
 
-/// Backpressure limit: a follower accepts no new entries while more than this many bytes of committed entries are
-/// waiting to be applied.
+/// Backpressure limit: a follower with a durable state postpones new entries while more than this many bytes of
+/// committed entries are waiting to be applied.
 const MAX_BACKLOG: u64 = 16 << 20;
 /// Delay of the reply to an append that exceeds the backlog limit. The leader resends the entries immediately, so this
 /// delay sets its retry rate.
@@ -75,7 +75,7 @@ impl PeerService {
         }
     }
 
-    /// Discards a partly received snapshot if its last part arrived more than `age` ago.
+    /// Discards a partly received snapshot if no part has arrived for longer than `age`.
     pub(crate) async fn drop_snapshots_older_than(&self, age: Duration) {
         self.incoming.drop_older_than(age);
         if let Some(checkpoint) = &self.checkpoint {
@@ -346,7 +346,7 @@ impl PeerService {
         entered.ok_or_else(|| Status::failed_precondition("this member is about to stop"))
     }
 
-    /// Runs a change of members, unless this node is handing leadership over.
+    /// Runs a change of members, unless this node is handing leadership over or is about to stop.
     async fn change(&self, change: impl Future<Output = Result<(), Status>>) -> Result<reply::Body, Status> {
         let _writing = self.may_write().await?;
         change.await?;
