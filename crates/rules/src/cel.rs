@@ -1,8 +1,8 @@
 //! Finds common mistakes in CEL expressions: invalid operators, words such as `and` in place of an operator, unclosed
 //! brackets and quotes, and unknown variables.
 //!
-//! This is a token-level check and not a full parser, which would add megabytes to each service. It can miss mistakes,
-//! but never rejects a valid expression.
+//! This is a token-level check and not a full parser, which would add megabytes to each service. It prefers missing a
+//! mistake to rejecting a valid expression.
 
 use crate::sidecar::finding::quoted;
 
@@ -26,7 +26,8 @@ pub enum Mistake<'a> {
     Variable(&'a str),
 }
 
-/// Returns the first mistake in `expression`, if any is found. `variables` are the names that daprd provides to it.
+/// Returns one mistake in `expression`, if any is found. A syntax error takes precedence over an unknown variable.
+/// `variables` are the names that daprd provides to it.
 pub fn mistake<'a>(expression: &'a str, variables: &[&str]) -> Option<Mistake<'a>> {
     if expression.len() > MAX_BYTES {
         return None;

@@ -22,7 +22,7 @@ pub struct Finding {
     /// Path of the field with the mistake, such as `spec.metadata[0].name`. Empty if the finding is about the whole
     /// object.
     pub field: String,
-    /// Where the field is in its file. `None` for an object that was read from a cluster.
+    /// Where the field is in its file. `None` if the object was not read from a file.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub position: Option<Position>,
     /// What is wrong. Like `effect` and `fix`, this is a clause without a full stop, so that they can be joined.
@@ -47,7 +47,7 @@ pub struct Reference {
     /// The value of `kind` in the object.
     #[serde(rename = "kind")]
     pub kind_name: String,
-    /// The object's namespace, or the default namespace if it names none. Never empty.
+    /// The object's namespace, or the default namespace if it names none.
     pub namespace: String,
     /// The object's name. Empty if the API server is to generate it from `generateName`.
     pub name: String,
@@ -65,7 +65,8 @@ pub struct Position {
 }
 
 impl Finding {
-    /// Whether the finding affects this app. A resource without scopes affects all apps of its namespace.
+    /// Whether the finding affects this app. A resource that could have `scopes` but has none affects all apps of its
+    /// namespace.
     pub fn concerns(&self, namespace: &str, app_id: &str) -> bool {
         let is_for_all = self.apps.is_empty() && self.object.kind.has_scopes();
         self.object.namespace == namespace && (is_for_all || self.apps.iter().any(|app| app == app_id))

@@ -20,8 +20,9 @@ pub struct Inventory {
     listed: BTreeSet<Kind>,
     control_plane_namespace: Option<String>,
     pub(crate) always_checks_scopes: bool,
-    /// Set in a view for one folder (see the module `copies`): the folder whose objects are being checked. Objects in
-    /// other folders may be alternatives to them, such as for another environment.
+    /// The folder whose objects are being checked, in a view for that folder (see the module `copies`). It is set only
+    /// if folders define some object differently. Objects in other folders may then be alternatives, such as for
+    /// another environment.
     focus: Option<PathBuf>,
 }
 
@@ -85,7 +86,7 @@ impl Inventory {
     }
 
     /// Declares that all objects of the kind were added, in one namespace or, with `None`, in all. A reference to any
-    /// other object of that kind is then certainly broken.
+    /// other object of that kind is then certainly broken, unless [`Self::mark_possible`] exempts that object.
     pub fn mark_listed(&mut self, kind: Kind, namespace: Option<&str>) {
         match namespace {
             Some(namespace) => self.contents(namespace).listed.insert(kind),
@@ -114,8 +115,8 @@ impl Inventory {
         self.control_plane_namespace = Some(namespace.to_owned());
     }
 
-    /// Makes the checks report unknown apps in `scopes` even in a namespace without any app. By default, a resource in
-    /// such a namespace gets only one finding of severity `Info`.
+    /// Makes the checks report unknown apps in `scopes` even in a namespace without any app. By default, one finding of
+    /// severity `Info`, which says that the namespace has no app, replaces those findings.
     pub fn always_check_scopes(&mut self) {
         self.always_checks_scopes = true;
     }

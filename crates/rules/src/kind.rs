@@ -30,8 +30,8 @@ macro_rules! kinds {
         ];
 
         impl Kind {
-            /// The kinds that an analysis lists in a cluster. Secrets are not among them, because they are read one by
-            /// one.
+            /// The kinds that an analysis lists in a cluster. ReplicaSets, Namespaces and Secrets are not among them;
+            /// Secrets are read one by one.
             pub const LISTED: &[Self] = &[
                 $(Self::$dapr,)*
                 Self::Deployment,
@@ -139,7 +139,7 @@ impl Kind {
         TABLE.get(self as usize).map_or("", |row| row.3)
     }
 
-    /// Whether this kind belongs to the API group `dapr.io`.
+    /// Whether this is one of the known kinds of the API group `dapr.io`. False for [`Kind::Other`].
     pub fn is_dapr(self) -> bool {
         group(self.api_version()) == DAPR_GROUP
     }

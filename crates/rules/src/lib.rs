@@ -1,8 +1,9 @@
 //! Finds mistakes in Dapr's resources and in the workloads that use them. It does no I/O.
 //!
 //! [`check`] examines one [`Object`] in isolation, as an admission webhook must. [`analyze`] also follows references
-//! between the objects of an [`Inventory`]. An object counts as missing only if the inventory knows that it is absent,
-//! so a partial view causes no false alarm. docs/rules.md describes each [`Rule`].
+//! between the objects of an [`Inventory`]. A reference to a missing object is an error only if that object is known to
+//! be absent. With a partial view, it causes at most a warning, and only in a file. docs/rules.md describes each
+//! [`Rule`].
 //!
 //! ```
 //! let component = serde_json::json!({
@@ -67,8 +68,8 @@ pub fn check(object: &Object) -> Vec<Finding> {
     findings
 }
 
-/// Runs all checks on all objects. Findings about the cluster's objects come first, by namespace, and then those about
-/// files, by file and line.
+/// Checks all objects, including their references to each other. Findings about the cluster's objects come first, by
+/// namespace, and then those about files, by file and line.
 pub fn analyze(inventory: &Inventory) -> Vec<Finding> {
     let mut findings = Vec::new();
     analyze_each(inventory, |_| true, |_, found| findings.extend(found));

@@ -14,7 +14,7 @@ const ALLOCATIONS: usize = 100;
 
 /// Returns the most similar of the `known` names, if it differs from `name` only in case or by a few typos: none below
 /// 4 bytes, one up to 8, and otherwise two. The digits must be equal, so `orders-v1` is not a misspelling of
-/// `orders-v2`.
+/// `orders-v2`. It never suggests `name` itself, and suggests nothing for a name above 100 bytes.
 pub fn nearest<'a>(name: &str, known: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     nearest_paid(name, known, |_| true)
 }

@@ -1,5 +1,5 @@
 //! Recognizes placeholders such as `${HOST}` or `your-password`, which a person or a script replaces before a manifest
-//! is applied. The checks do not report them as invalid values.
+//! is applied. In files, the checks accept them as a resource's name and as a value in a Component's `spec.metadata`.
 
 /// Opening and closing delimiters of a variable in common template syntaxes.
 const BRACKETS: [(&str, &str); 6] = [("${", "}"), ("$(", ")"), ("{{", "}}"), ("#{", "}"), ("<", ">"), ("__", "__")];

@@ -23,7 +23,7 @@ pub struct Reference<'a> {
 }
 
 /// The object's references to Kubernetes Secrets: each `secretKeyRef` of a resource that uses the built-in store, or
-/// the Secrets that a workload's annotations name for its sidecar.
+/// the Secrets that a workload's annotations name for its sidecar. A self-hosted resource has none.
 pub fn kubernetes_references(object: &Object) -> Vec<Reference<'_>> {
     if !object.kind().is_dapr() {
         return AppWorkload::of(object, None).map(of_sidecar).unwrap_or_default();
@@ -74,7 +74,8 @@ pub(crate) fn other_store(object: &Object) -> Option<&Value> {
 }
 
 /// Whether a Component names its secret store in a wrong field, such as `spec.auth` instead of `auth`. That field is
-/// reported as unknown, and the references are not meant for Kubernetes Secrets, so they are not reported as well.
+/// reported as unknown, and the Component's references are not checked against Kubernetes Secrets, for which they are
+/// not meant.
 pub(crate) fn has_misplaced_store(object: &Object) -> bool {
     let (json, spec) = (object.json(), object.spec());
     let misspelt = entries(&json["auth"]).filter(|(name, _)| *name != "secretStore").map(|(_, store)| store);

@@ -47,7 +47,8 @@ const POSTGRES: &str = "connectionString host hostaddr port database user passwo
 const MIN_PART: usize = 4;
 
 /// Reports a `spec.type` or `spec.version` that daprd does not have. `may_be_pluggable` says that an app of the
-/// namespace has pluggable components, in which case an unknown type is reported only if its category is unknown too.
+/// namespace has pluggable components, in which case an unknown type is reported only if its category is unknown too. A
+/// Component that declares its own container is pluggable, and is skipped.
 pub fn known_type(report: &mut Report<'_>, may_be_pluggable: bool) {
     let object = report.object;
     let (at, version) = (&object.spec()["type"], &object.spec()["version"]);

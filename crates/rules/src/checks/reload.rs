@@ -32,7 +32,7 @@ pub fn together(report: &mut Report<'_>, namespace: &Namespace<'_>) {
 }
 
 /// When `spec`, `scopes` or `auth` last changed, according to `managedFields`. `None` if the object is still in its
-/// first generation.
+/// first generation, or if `managedFields` has no entry for these fields.
 ///
 /// The result can be too late: Kubernetes keeps one timestamp for all fields of a field manager, so a later change of a
 /// label by the same manager moves it too.

@@ -26,6 +26,7 @@ fn is_first_version(subscription: &Object) -> bool {
 }
 
 /// Runs the checks of a Subscription that need no other object: its routes, their short forms and their CEL conditions.
+/// For v1alpha1, it reports only routing rules that are hidden in `NEWER_FORM`.
 pub fn alone(report: &mut Report<'_>) {
     let (object, spec) = (report.object, report.object.spec());
     if is_first_version(object) {
@@ -145,7 +146,8 @@ fn wildcards(report: &mut Report<'_>, namespace: &Namespace<'_>, pubsub: &Compon
 }
 
 /// Reports two apps that read one topic with the same fixed consumer group, so that each message reaches only one of
-/// them. The finding is made once, on the Subscription of the second app in alphabetical order.
+/// them. Only apps that a Subscription names in `scopes` count. The finding is made once, on the Subscription of the
+/// second app in alphabetical order.
 fn shared_consumer(report: &mut Report<'_>, namespace: &Namespace<'_>, pubsub: &Component<'_>) {
     let (object, topic) = (report.object, &report.object.spec()["topic"]);
     let claims = namespace.topics.get(&(pubsub.object.name(), text(topic)));

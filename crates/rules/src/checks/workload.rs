@@ -203,7 +203,7 @@ fn add(report: &mut Report<'_>, rule: &'static Rule, at: &Value, found: &PodFind
 }
 
 /// Reports a `dapr.io/app-port` that none of the app's containers declares. Declaring ports is optional, so a pod that
-/// declares none at all is not reported.
+/// declares none at all is not reported. Nor is one with `dapr.io/app-channel-address`.
 fn declared_port(report: &mut Report<'_>, workload: AppWorkload<'_>) {
     let at = workload.annotation(&key::APP_PORT);
     let ports = workload.containers().filter(|container| container["name"] != SIDECAR_NAME);

@@ -11,7 +11,8 @@ const PLACEHOLDERS: [&str; 4] = ["{appID}", "{namespace}", "{podName}", "{uuid}"
 
 /// The topics to which a pub/sub lets apps subscribe.
 pub struct TopicRights<'a> {
-    /// The topics in `allowedTopics`. If this is empty, all topics are allowed.
+    /// The topics in `allowedTopics`. Empty if that key restricts nothing, or if its value is unknown, for example
+    /// because it comes from a Secret.
     pub allowed: BTreeSet<&'a str>,
     /// The topics in `protectedTopics`. An app may subscribe to one only if `subscriptionScopes` lists it for that app.
     protected: BTreeSet<&'a str>,

@@ -1,7 +1,7 @@
 //! Determines and checks the app id of a pod.
 //!
-//! The operator names the app's Service `<app-id>-dapr`, which must be a valid DNS label. The error texts are the same
-//! as in upstream's injector.
+//! The operator names the app's Service `<app-id>-dapr`, which must be a valid DNS label. The error texts follow those
+//! of upstream's injector.
 
 use super::annotations::APP_ID;
 use super::finding::shortened;

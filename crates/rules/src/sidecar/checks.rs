@@ -14,7 +14,8 @@ use super::reader::Reader;
 use super::{HTTP_PORT, PUBLIC_PORT, SOCKETS_PATH, SOCKETS_VOLUME, TOKEN_PATH};
 
 const PROFILING_PORT: i32 = 7777;
-/// daprd serves metrics on this port unless a flag disables them. The injector never sets that flag.
+/// daprd's default metrics port. It stays open even with `dapr.io/enable-metrics: "false"`, because the injector then
+/// only omits the metrics flags, and daprd serves metrics by default.
 const DEFAULT_METRICS_PORT: i32 = 9090;
 /// The interval of app health checks that daprd uses if the configured one is not positive.
 const DEFAULT_INTERVAL_SECONDS: i32 = 5;

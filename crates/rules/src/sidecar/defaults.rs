@@ -11,7 +11,7 @@ use super::finding::{Effect, MAX_FINDINGS, PodFinding, Problem, shortened};
 use super::pod::Pod;
 
 /// Max total size of one Namespace's defaults, in bytes, because the injector may cache those of thousands of
-/// Namespaces.
+/// Namespaces. If a Namespace exceeds it, all its defaults are ignored.
 const MAX_BYTES: usize = 16 << 10;
 
 /// Defaults from the annotations of a Namespace.

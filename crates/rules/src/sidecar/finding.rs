@@ -1,7 +1,8 @@
 //! Problems that the injector finds in a pod that asks for a sidecar.
 //!
-//! A finding never changes how the pod is patched; it only becomes a warning for the user. Its [`Effect`] sorts the
-//! warnings, is a label of the metric `dapr_injector_findings`, and determines the exit code of `injector explain`.
+//! A finding does not change how the pod is patched. It becomes a warning for the user, except that with
+//! `--advice=deny` the injector rejects a workload that has a fatal finding. Its [`Effect`] sorts the warnings, is a
+//! label of the metric `dapr_injector_findings`, and determines the exit code of `injector explain`.
 
 use std::borrow::Cow;
 use std::fmt;

@@ -74,7 +74,8 @@ pub struct LifecycleOptions<'a> {
     pub liveness: ProbeTimes,
     pub readiness: ProbeTimes,
     /// Seconds that the startup probe gives a native sidecar to start, while the app's containers wait. With 0 there is
-    /// no such probe, and they do not wait.
+    /// no such probe, and they do not wait. The injector also omits the probe with the debugger, or if a pluggable
+    /// component starts after the sidecar.
     pub startup_threshold: i32,
 }
 

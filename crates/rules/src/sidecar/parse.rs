@@ -1,4 +1,4 @@
-//! Parses the values of annotations and environment variables exactly as upstream's Go injector does.
+//! Parses the values of annotations and environment variables following the rules of upstream's Go injector.
 //!
 //! Invalid text gives `None` or false; the caller decides whether to warn.
 

@@ -1,7 +1,7 @@
 //! The types of annotation values, and the validation of a value against its type.
 //!
-//! Validation only produces warnings. The injector still treats an invalid value as upstream does: it ignores the
-//! value, or passes it on to daprd.
+//! Validation only produces findings, and corrects nothing. Like upstream's, the injector still ignores an invalid
+//! value, reads it as another one, or passes it on to daprd or into the sidecar's container spec.
 
 use std::ops::RangeInclusive;
 

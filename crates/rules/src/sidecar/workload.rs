@@ -34,7 +34,8 @@ impl<'a> Workload<'a> {
         format!("{} {}/{}", text(&self.object["kind"]), self.namespace, text(&self.object["metadata"]["name"]))
     }
 
-    /// A pod of the workload, as the API server sends it to the injector.
+    /// A pod of the workload, approximately as the API server would send it to the injector. Its owner reference has
+    /// only a kind: that of the workload, or `Job` for a CronJob.
     pub fn pod(&self) -> Value {
         let mut pod = self.object.pointer(self.template).cloned().unwrap_or_default();
         self.add_claims(&mut pod);
