@@ -6,7 +6,7 @@ use std::sync::OnceLock;
 
 static COMMIT: OnceLock<&'static str> = OnceLock::new();
 
-/// Stores the commit. Each `main` calls this first, with `option_env!("DAPRCP_COMMIT")`.
+/// Stores the commit. Each service's `main` calls this first, with `option_env!("DAPRCP_COMMIT")`.
 pub fn set_commit(commit: Option<&'static str>) {
     if let Some(commit) = commit.filter(|commit| !commit.is_empty()) {
         COMMIT.get_or_init(|| commit);

@@ -1,7 +1,8 @@
 //! Publishes a service's Kubernetes Events, with deduplication and rate limits.
 //!
-//! [`Events::report`] never waits: it checks the limits and queues the Event. The task [`Recorder`] sends it. An
-//! Event may be lost. Replicas give the same Event the same name, so the API server stores it once.
+//! [`Events::report`] never waits: it checks the limits and queues the Event. The task [`Recorder`] sends it. An Event
+//! may be lost. Within the same ten-minute interval of the wall clock, replicas give the same Event the same name, so
+//! the API server stores it once.
 //!
 //! Only `create` in the core API is used, because upstream's roles grant nothing else. The recorder of `kube`
 //! writes to `events.k8s.io`, needs `patch`, and repeats the old note if only the note of an Event changed.
@@ -95,7 +96,7 @@ impl Events {
         }
     }
 
-    /// Whether the same Event was sent within the last ten minutes.
+    /// Whether the same Event has passed the limits within the last ten minutes, even if sending it then failed.
     pub fn is_repeat(&self, report: &Report) -> bool {
         self.shared.sent.lock().is_repeat(report, Instant::now())
     }

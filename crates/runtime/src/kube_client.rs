@@ -89,8 +89,8 @@ fn builder(mut config: Config) -> Result<ClientBuilder<Transport>, KubeConfigErr
     Ok(builder.with_layer(&AndThenLayer::new(keep_retry_after)).with_layer(&BoxService::layer()))
 }
 
-/// Copies the header `Retry-After` into `details.retryAfterSeconds` of a Status, because the errors of `kube` have no
-/// headers. API priority and fairness rejects requests with this header and plain text.
+/// Copies the header `Retry-After` of a 429 or 503 response into `details.retryAfterSeconds` of a Status, because the
+/// errors of `kube` have no headers. API priority and fairness rejects requests with this header and plain text.
 async fn keep_retry_after(response: Response<Box<DynBody>>) -> Result<Response<Box<DynBody>>, BoxError> {
     let code = response.status();
     if !matches!(code, StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE) {

@@ -75,7 +75,7 @@ impl LeaderElector {
         (lease, leading_rx)
     }
 
-    /// Takes part in the election until `stop`, then releases the Lease.
+    /// Takes part in the election until `stop`, then releases the Lease if this candidate leads.
     pub async fn run(self, stop: CancellationToken) -> Result<(), BoxError> {
         let mut observed = Observed { version: None, since: Instant::now() };
         let mut renewed = Instant::now();

@@ -1,7 +1,7 @@
 //! Log lines in upstream's two formats: logrus' `key="value"` text, and one JSON object per line.
 //!
 //! Every line has the fields `time`, `level`, `msg`, `scope`, `type` (always `log`), `instance` (host name) and `ver`,
-//! then the fields of the event and its spans. The scope is the event's target if that begins with `dapr.`, and
+//! as well as the fields of the event and its spans. The scope is the event's target if that begins with `dapr.`, and
 //! otherwise the scope of the process. Lines from openraft are rate-limited. They also have `module`, and `left_out`
 //! with the number of suppressed lines.
 

@@ -86,13 +86,15 @@ impl TaskSet {
         self.stop.clone()
     }
 
-    /// Waits for SIGINT or SIGTERM, then stops all tasks. Tasks that still run after `deadline` are aborted.
+    /// Waits for SIGINT or SIGTERM, or for a task to end, which is an error. Then stops all tasks. Those that still run
+    /// after `deadline`, or at a further signal, are aborted.
     pub async fn until_shutdown(self, deadline: Duration) -> Result<(), TaskError> {
         self.until_shutdown_after(async {}, deadline).await
     }
 
-    /// Like [`TaskSet::until_shutdown`], but runs `transfer_leadership` before the tasks are stopped, to give up leadership
-    /// or readiness. `deadline` covers both.
+    /// Like [`TaskSet::until_shutdown`], but runs `transfer_leadership` before the tasks are stopped, to give up
+    /// leadership or readiness. `deadline` covers both. `transfer_leadership` is skipped if the shutdown began because
+    /// a task ended.
     pub async fn until_shutdown_after(
         mut self,
         transfer_leadership: impl Future<Output = ()>,

@@ -15,10 +15,11 @@ use client_limits::KeyedSemaphores;
 use tokio::sync::{Mutex, MutexGuard};
 use tokio::time::{Instant, sleep};
 
-/// A response and its cooldown together take this many times as long as the response alone. With 4, rendering gets at
-/// most a quarter of the time.
+/// A response and its cooldown together take this many times as long as the response alone. With 4, rendering gets
+/// about a quarter of the time under sustained load.
 const WITH_REST: u32 = 4;
-/// Burst allowance: requests are delayed only by the accumulated cooldown beyond this, so occasional ones never wait.
+/// Burst allowance: requests are delayed only by the accumulated cooldown beyond this, so occasional requests for a
+/// page that renders quickly do not wait.
 const BURST: Duration = Duration::from_secs(1);
 /// Maximum rendering time that one response is charged for. A slower one has mostly waited, for the API server or a
 /// CPU.
@@ -44,8 +45,8 @@ impl Drop for Turn<'_> {
     }
 }
 
-/// Throttles `router`: it handles one request at a time, and is busy for at most a quarter of the time under sustained
-/// load. Client addresses are served in round robin.
+/// Throttles `router`: it handles one request at a time, and is busy for about a quarter of the time under sustained
+/// load, or more if responses take longer than a second. Client addresses are served in round robin.
 pub fn paced(router: Router) -> Router {
     let pace = Pace { of_address: KeyedSemaphores::new(1), rested_at: Mutex::new(Instant::now()) };
     router.layer(from_fn_with_state(Arc::new(pace), answer))

@@ -1,8 +1,9 @@
 //! Serves the admin endpoints, which any pod can reach, in bounded memory.
 //!
-//! When a limit is reached, a connection of the client address that uses the most is closed, so that health probes and
-//! metrics collectors are always served. Like upstream, the server speaks only HTTP/1.1, because each HTTP/2 connection
-//! could carry hundreds of requests.
+//! When a client address reaches its own limit, one of its connections is closed. At the total limit, one of the
+//! address that uses the most is closed. So a flood from one client cannot lock out health probes and metrics
+//! collectors. Like upstream, the server speaks only HTTP/1.1, because each HTTP/2 connection could carry hundreds of
+//! requests.
 
 use std::io;
 use std::net::IpAddr;

@@ -19,13 +19,13 @@ const FORBIDDEN_FOR: Duration = Duration::from_hours(1);
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Admitted {
     Send,
-    /// The same Event was sent lately.
+    /// The same Event was already admitted within the last [`WINDOW`].
     Repeat,
     /// A limit is exceeded. The string is the `cause` label for the metric of unsent Events.
     Over(&'static str),
 }
 
-/// Events sent within the last [`WINDOW`], by namespace.
+/// The Events that were admitted within the last [`WINDOW`], by namespace. They count as sent even if sending failed.
 #[derive(Default)]
 pub(super) struct SentEvents {
     namespaces: HashMap<String, Namespace>,

@@ -2,7 +2,9 @@
 //!
 //! Users choose app ids, and any pod can send the injector forged admission reviews with arbitrary ones. At the limit,
 //! a new app id evicts one from the client address that has the most. If that is its own address, it evicts one from
-//! that address's largest namespace. So a flood of app ids from one source cannot take the series of the others.
+//! that address's largest namespace. In both cases the loser must have more app ids than the newcomer's source would
+//! have; otherwise the newcomer gets the label `_other`. So a flood from one source cannot take the series of smaller
+//! sources.
 
 use std::collections::{BTreeMap, HashSet};
 use std::net::IpAddr;
