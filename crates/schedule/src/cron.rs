@@ -52,7 +52,7 @@ impl Cron {
     }
 
     /// The first matching second after `last`. A time that a clock change skips does not match; one that it repeats
-    /// matches twice.
+    /// matches twice. `None` if nothing matches within `YEARS`, as with 30 February.
     pub(super) fn next(&self, last: Timestamp) -> Option<Timestamp> {
         let second = last.as_nanosecond().div_euclid(1_000_000_000) + 1;
         let mut from = Timestamp::from_second(i64::try_from(second).ok()?).ok()?;
@@ -87,8 +87,8 @@ impl Cron {
         None
     }
 
-    /// Whether `date` matches the day-of-month and weekday fields. If either field is `*` or `?`, both must match.
-    /// Otherwise one match is enough.
+    /// Whether `date` matches the day-of-month and weekday fields. If either field has the wildcard `*` or `?`, without
+    /// a step above 1, both must match. Otherwise one match is enough.
     fn has_day(&self, date: Date) -> bool {
         let (day, weekday) = (self.day.has(date.day()), self.weekday.has(date.weekday().to_sunday_zero_offset()));
         if self.day.is_any || self.weekday.is_any { day && weekday } else { day || weekday }
