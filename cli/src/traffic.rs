@@ -65,8 +65,9 @@ pub async fn read(cluster: &Cluster, pod: &Pod) -> Option<Seen<Reading>> {
 
 /// Scrapes `pods` again to see which of their requests fail now, and updates their readings in `answers`.
 ///
-/// With `--interval`, it scrapes once after that time. Otherwise it scrapes after a short pause, and repeats up to
-/// `ROUNDS` times in all while time remains and requests that used to succeed have only failed.
+/// With `--interval`, it scrapes once after that time. Otherwise it scrapes up to `ROUNDS` times, with short pauses. It
+/// stops when the deadline of `cluster` is near, or when no reading is in doubt. A reading is in doubt if requests to
+/// some peer once succeeded, but have only failed since the first scrape.
 pub async fn watch(cluster: &Cluster, pods: &[&Pod], answers: &mut HashMap<String, Answers>) {
     let (began, timeout) = (Instant::now(), cluster.time_left().max(PAUSE));
     for _ in 0..if pods.is_empty() { 0 } else { ROUNDS } {

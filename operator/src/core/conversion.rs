@@ -10,7 +10,7 @@
 //!   a write is refused, so the rules are not lost. If the other annotations leave no room even for that marker, the
 //!   annotation is missing.
 //!
-//! Of the metadata, only that annotation changes. The API server would ignore other changes.
+//! Of the metadata, only that annotation changes.
 
 pub mod crd_claim;
 mod form;

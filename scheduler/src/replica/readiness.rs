@@ -1,8 +1,9 @@
 //! Serves `/readyz`, which answers 200 if there is a leader with a quorum and the takeover of upstream's jobs has
 //! ended. Its JSON body describes the replica's state.
 //!
-//! `/healthz` only shows that the process runs. The pod's readiness probe is `/healthz?member`, which also answers 200
-//! if no leader can be expected. Otherwise Kubernetes would not continue a rolling update of the StatefulSet.
+//! Kubernetes does not probe `/readyz`. The pod's readiness probe is `/healthz?certificate&member` (see
+//! `raft::Node::is_ready`), which can pass without a leader, because electing one may need the next step of a rolling
+//! update.
 
 use axum::extract::State;
 use axum::http::StatusCode;

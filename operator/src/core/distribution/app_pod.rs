@@ -23,7 +23,8 @@ pub struct AppPod {
     pub life: Life,
 }
 
-/// The identity and readiness of a pod, which decide whether a stranded sidecar's pod may be evicted.
+/// The uid and readiness of a pod. A sidecar that has lost its connection to placement counts as stranded only while
+/// the same pod exists and is ready.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Life {
     pub uid: String,
@@ -149,7 +150,7 @@ impl AppPod {
 }
 
 /// Determines the version of the sidecar that calls from `address`, from the image tags of its app's `pods`. If several
-/// pods may be the caller, the result is a version that is safe for all of them.
+/// pods may be the caller and their versions differ, the result is `Unknown`, or `V1_19` if all have at least 1.19.
 ///
 /// `watched` is the number of the app's pods that the operator's watch knows. `pods` may be incomplete, because a list
 /// by label misses pods without the injector's label. So the version is unknown if no pod has the address and `watched`

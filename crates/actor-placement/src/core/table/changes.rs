@@ -16,7 +16,8 @@ pub(in crate::core) struct Change {
     pub since: Moment,
     /// Since when the table has listed actor types that the host no longer runs. `None` if it has lost none.
     pub left: Option<Moment>,
-    /// Whether the host is new or gains actor types. A change of its lease flag counts too.
+    /// Whether the host is new or gains actor types. Also true if only `Entry::leased` has changed, because that needs
+    /// a new table and can wait like a gain.
     pub grows: bool,
 }
 
@@ -73,7 +74,7 @@ impl Changes {
         first(&self.departures)
     }
 
-    /// Number of hosts that gain actor types.
+    /// Number of hosts for which `Change::grows` is true.
     pub fn gaining(&self) -> usize {
         self.gains.len()
     }
