@@ -4,9 +4,10 @@ use std::fs;
 use std::time::Instant;
 
 use anyhow::{Context, Result};
+use cluster::api_server::Admin;
 use cluster::api_server::temporary::TemporaryApiServer;
-use cluster::api_server::{Admin, LOOPBACK};
 use cluster::control_plane::helm::NAMESPACE as CONTROL_PLANE;
+use cluster::http::LOOPBACK;
 use cluster::scrape::Scrape;
 use futures::{StreamExt as _, TryStreamExt as _};
 use http::Request;

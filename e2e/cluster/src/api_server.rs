@@ -18,6 +18,7 @@ use programs::command::{output_with_input, succeeds};
 use programs::progress::say;
 
 use crate::api_server::pki::{Authority, Role, Signed, service_account_key};
+use crate::http::LOOPBACK;
 use crate::kind::engine::without_proxy;
 use crate::processes::{Processes, Program};
 use crate::state::State;
@@ -26,9 +27,6 @@ pub const API_PORT: u16 = 6443;
 const SERVICE_RANGE: &str = "10.96.0.0/16";
 /// Time limit for the API server to become ready, even on a busy machine.
 const READY: Duration = Duration::from_mins(2);
-
-/// Address of a cluster without a node.
-pub const LOOPBACK: &str = "127.0.0.1";
 
 #[derive(Debug, Clone, Copy)]
 pub struct Ports {

@@ -10,6 +10,8 @@ use hyper_util::rt::TokioExecutor;
 use tokio::runtime::Builder;
 use tokio::time::timeout;
 
+/// The address at which plain processes listen, such as those of a cluster without a node.
+pub const LOOPBACK: &str = "127.0.0.1";
 /// Time limit for a request with its answer.
 const TIMEOUT: Duration = Duration::from_secs(5);
 

@@ -15,7 +15,7 @@ use anyhow::{Context, Result, bail};
 use programs::progress::say;
 use tempfile::TempDir;
 
-use crate::http;
+use crate::http::{self, LOOPBACK};
 use crate::process::Identity;
 use crate::state::State;
 
@@ -115,10 +115,10 @@ impl Processes {
         Ok(())
     }
 
-    /// Starts a program, and waits until a GET request for this path succeeds at a port of loopback.
-    pub fn start_server(&self, program: &Program, port: u16, path: &str) -> Result<()> {
+    /// Starts a program, and waits until it answers a GET request for this path at a port of loopback with `status`.
+    pub fn start_server(&self, program: &Program, port: u16, path: &str, status: u16) -> Result<()> {
         self.start(program)?;
-        let answers = || http::get("127.0.0.1", port, path).is_ok_and(|answer| (200..300).contains(&answer.status));
+        let answers = || http::get(LOOPBACK, port, path).is_ok_and(|answer| answer.status == status);
         self.wait_ready(&program.name, READY, answers)
     }
 

@@ -158,7 +158,9 @@ impl Part {
     /// Go names each program after the last element of its package.
     fn packages(self) -> &'static [&'static str] {
         match self {
-            Self::Daprd | Self::Policy | Self::PlacementHost | Self::ActorSidecar | Self::Suites => &self.sources()[..1],
+            Self::Daprd | Self::Policy | Self::PlacementHost | Self::ActorSidecar | Self::Suites => {
+                &self.sources()[..1]
+            }
             Self::Scheduler => &["github.com/dapr/dapr/cmd/scheduler"],
             Self::ControlPlane => &[
                 "github.com/dapr/dapr/cmd/operator",

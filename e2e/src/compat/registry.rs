@@ -9,5 +9,5 @@ use programs::conda::CRANE;
 pub fn start(port: u16) -> Result<TemporaryProcesses> {
     let (processes, crane) = (TemporaryProcesses::new()?, CRANE.install(&Cache::of_user()?)?.join("crane"));
     let registry = Program::new("registry", crane).args(["registry", "serve", &format!("--address=127.0.0.1:{port}")]);
-    processes.start_server(&registry, port, "/v2/").map(|()| processes)
+    processes.start_server(&registry, port, "/v2/", 200).map(|()| processes)
 }

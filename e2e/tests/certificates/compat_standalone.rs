@@ -112,11 +112,8 @@ impl Mesh {
         self.processes.stop("sentry")?;
         let flags = ["--config", &self.path("configuration.yaml"), "--issuer-credentials", &self.path("credentials")];
         let sentry = Program::new("sentry", program).args(flags).args(more.iter().copied());
-        self.processes.start_server(
-            &sentry.on_loopback(self.sentry_port, self.health_port),
-            self.health_port,
-            "/healthz",
-        )
+        let sentry = sentry.on_loopback(self.sentry_port, self.health_port);
+        self.processes.start_server(&sentry, self.health_port, "/healthz", 200)
     }
 
     /// Starts one sidecar of each version with the current trust anchors.
@@ -149,7 +146,7 @@ impl Mesh {
             internal: SocketAddrV4::new(Ipv4Addr::new(127, 0, 0, member.id), self.sidecar_port),
         };
         let program = sidecar.program(&name, &member.daprd).args([format!("--app-port={}", member.application)]);
-        self.processes.start_server(&program, member.http, "/v1.0/healthz/outbound")
+        self.processes.start_server(&program, member.http, "/v1.0/healthz/outbound", 204)
     }
 
     fn stop_sidecar(&self, member: &GroupMember) -> Result<()> {

@@ -99,7 +99,7 @@ fn start_sentry(processes: &TemporaryProcesses, [grpc, health, oidc]: [u16; 3]) 
         format!("--oidc-server-listen-address={HOST}"),
         format!("--oidc-server-listen-port={oidc}"),
     ]);
-    processes.start_server(&program.on_loopback(grpc, health), health, "/healthz")
+    processes.start_server(&program.on_loopback(grpc, health), health, "/healthz", 200)
 }
 
 fn start_daprd(processes: &TemporaryProcesses, sentry: u16) -> Result<()> {

@@ -130,7 +130,7 @@ fn work_without_a_cluster(programs: &Path, launcher: &str) -> Result<()> {
     ] {
         let health = free_port();
         let program = Program::new(name, launcher).args([programs.join(name).display().to_string()]).args(flags);
-        processes.start_server(&program.on_loopback(free_port(), health), health, "/healthz?member")?;
+        processes.start_server(&program.on_loopback(free_port(), health), health, "/healthz?member", 200)?;
     }
     ensure!(processes.folder().join("ca/issuer.crt").exists(), "sentry has written no certificate");
     Ok(())

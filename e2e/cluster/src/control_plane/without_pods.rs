@@ -16,13 +16,14 @@ use programs::progress::say;
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::api_server::{API_PORT, Admin, LOOPBACK};
+use crate::api_server::{API_PORT, Admin};
 use crate::control_plane::helm::{Chart, NAMESPACE};
 use crate::control_plane::images::Binaries;
+use crate::http::{self, LOOPBACK};
 use crate::processes::{Processes, Program};
 use crate::scrape::Scrape;
 use crate::state::State;
-use crate::{http, wait_until};
+use crate::wait_until;
 
 /// In the order of starting. Each service has its own ports for health and metrics.
 const SERVICES: [Service; 4] = [
@@ -64,7 +65,7 @@ pub fn start(chart: &Chart, admin: &Admin, binaries: &Binaries, state: &State) -
         let program = program(service, &container, &provided, binaries);
         // `up` applies new programs and values.
         processes.stop(service.name)?;
-        processes.start_server(&program, service.health, "/healthz")?;
+        processes.start_server(&program, service.health, "/healthz", 200)?;
     }
     say("the control plane is ready, but the API server does not call its webhooks");
     Ok(())
