@@ -99,8 +99,8 @@ fn compare_joins(
     let title = format!("{what} one after another");
     let in_turn = report.measure(&title, &SIDES, times, |side| join(side, NO_WINDOW, Arrivals::InTurn));
     report.add(title, Unit::Seconds, in_turn.medians(pick));
-    let title = "the same, with upstream's coalescing window of 200 ms";
-    let coalesced = report.measure(title, &[Side::Upstream], times, |side| join(side, WINDOW, Arrivals::InTurn));
+    let title = format!("{what} in turn, upstream with a coalescing window of 200 ms");
+    let coalesced = report.measure(&title, &[Side::Upstream], times, |side| join(side, WINDOW, Arrivals::InTurn));
     report.add(title, Unit::Seconds, [coalesced.medians(pick)[0], in_turn.medians(pick)[1]]);
     let at_once = report.measure("at once", &SIDES, times, |side| join(side, NO_WINDOW, Arrivals::AllAtOnce));
     report.add("they join at once", Unit::Seconds, at_once.medians(pick));
