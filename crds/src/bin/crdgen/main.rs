@@ -1,5 +1,5 @@
-//! Writes the chart's generated files: the CustomResourceDefinitions, and the tables of Helm values in the chart's
-//! README and in docs/values.md.
+//! Writes the chart's generated files: the CustomResourceDefinitions, and the tables of Helm values in
+//! docs/values.md.
 
 mod values;
 
@@ -29,7 +29,7 @@ fn repository() -> PathBuf {
 }
 
 fn files() -> Result<Vec<File>, Box<dyn Error>> {
-    let mut files = values::pages(&repository())?;
+    let mut files = vec![values::page(&repository())?];
     for definition in crds::definitions() {
         files.push((Path::new("charts/dapr/crds").join(definition.file), definition.yaml()?));
     }

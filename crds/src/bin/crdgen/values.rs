@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 
 use serde_json::Value;
 
-/// The Markdown files that contain the tables. Each of them must have all tables.
-const PAGES: [&str; 2] = ["charts/dapr/README.md", "docs/values.md"];
+/// The Markdown file that contains the tables.
+const PAGE: &str = "docs/values.md";
 /// Start of the marker before a generated table. The table's name and ` -->` complete the marker, and `END` follows the
 /// table.
 const BEGIN: &str = "<!-- Generated from charts/dapr/values.schema.json and values.yaml by `make fix`: ";
@@ -27,18 +27,14 @@ const MAX_DEFAULT: usize = 80;
 /// The Markdown rows of each table, by the table's name: a top-level key of the values, or `COMMON`.
 type Tables = BTreeMap<String, Vec<String>>;
 
-/// The path and the new content of each page, with its tables regenerated.
-pub fn pages(repository: &Path) -> Result<Vec<(PathBuf, String)>, Box<dyn Error>> {
+/// The path and the new content of the page, with its tables regenerated.
+pub fn page(repository: &Path) -> Result<(PathBuf, String), Box<dyn Error>> {
     let chart = repository.join("charts/dapr");
     let schema: Value = serde_json::from_str(&fs::read_to_string(chart.join("values.schema.json"))?)?;
     let defaults: Value = serde_yaml::from_str(&fs::read_to_string(chart.join("values.yaml"))?)?;
     let tables = tables(&schema, &defaults)?;
-    let mut pages = Vec::new();
-    for path in PAGES {
-        let page = fs::read_to_string(repository.join(path))?;
-        pages.push((path.into(), renew(&page, &tables).map_err(|fault| format!("{path} {fault}"))?));
-    }
-    Ok(pages)
+    let page = fs::read_to_string(repository.join(PAGE))?;
+    Ok((PAGE.into(), renew(&page, &tables).map_err(|fault| format!("{PAGE} {fault}"))?))
 }
 
 fn tables(schema: &Value, defaults: &Value) -> Result<Tables, String> {
