@@ -9,6 +9,7 @@ pub const PAGES: &[(&str, &str)] = pages! {
     "analyze" "apps" "backup" "differences" "external-issuer" "gitops" "injector" "install" "kubectl-dapr" "limits"
     "operator" "placement" "platforms" "production" "restart" "scheduler" "security" "sentry" "support"
     "troubleshooting" "tutorial" "upgrade" "workflows" "disruptions" "former-releases" "glossary" "replicas"
+    "migrate" "nodes" "volumes" "threat-model"
 };
 
 /// Topics that earlier releases printed, each with the topic that has its text now.
