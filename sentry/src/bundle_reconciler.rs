@@ -175,7 +175,13 @@ impl BundleReconciler {
                         None => self.store.poll_interval(),
                     };
                 }
-                Err(error) => self.report_problem(&mut reported, &error),
+                Err(error) => {
+                    self.report_problem(&mut reported, &error);
+                    // The read that follows a repair at once must not be repeated without a pause.
+                    if interval.is_zero() {
+                        interval = self.store.poll_interval();
+                    }
+                }
             }
         }
     }

@@ -1,13 +1,16 @@
 //! A real sentry process against a fake API server.
 
-use std::sync::atomic::Ordering;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
+use parking_lot::Mutex;
 use proto::sentry::v1::ca_client::CaClient;
 use proto::sentry::v1::sign_certificate_request::TokenValidator;
 use proto::sentry::v1::{SignCertificateRequest, SignCertificateResponse};
 use sentry::call_context::CALL_TIMEOUT;
 use serde_json::{Value, json};
-use testkit::api_server::Verb;
+use testkit::api_server::{Fault, Verb};
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
@@ -376,6 +379,23 @@ async fn a_changed_configmap_is_repaired_and_the_ca_stays() {
         drop(sentry);
     }
     assert_eq!(api.value("secrets", "ca.crt"), ca);
+}
+
+#[tokio::test]
+async fn a_failure_right_after_a_repair_is_retried_only_after_a_pause() {
+    let api = Api::start().await;
+    let _sentry = api.sentry().ready().await;
+    api.edit("configmaps", |object| object["data"] = json!({}));
+    let (is_repaired, reads) = (AtomicBool::new(false), Arc::new(Mutex::new(Vec::new())));
+    let failed_reads = Arc::clone(&reads);
+    api.world.objects.fail(move |asked| {
+        is_repaired.fetch_or(asked.verb == Verb::Write && asked.path.contains("/configmaps/"), Ordering::Relaxed);
+        let fails = is_repaired.load(Ordering::Relaxed) && asked.path.contains("/secrets/");
+        fails.then(|| failed_reads.lock().push(asked.at)).map(|()| Fault::Status(403))
+    });
+    let pause = || async { reads.lock().first_chunk().map(|[first, second]| *second - *first) };
+    let pause = testkit::wait_until("two reads have failed", PATIENCE, pause).await;
+    assert!(pause >= Duration::from_secs(10), "{pause:?}");
 }
 
 #[tokio::test]
