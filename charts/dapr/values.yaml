@@ -97,6 +97,8 @@ global:
     serviceName: "placement"
     # true: sidecars from 1.18 on stop their actors when they hear nothing from placement for 30 s.
     lease: false
+    # How long a host that is late for a new table keeps its actors, to finish its calls. Empty means 60s.
+    drainLimit: ""
   reminders:
     serviceName: ""
   scheduler:

@@ -15,9 +15,10 @@ use crate::core::actors::{Actors, Hash};
 use crate::core::app::{self, App, AppPod};
 use crate::core::facts::certificate::Certificate;
 use crate::core::facts::delivery::{Delivery, Page};
+use crate::core::facts::metrics::Metrics;
 use crate::core::facts::pod::{Container, Pod};
 use crate::core::facts::resource::Survey;
-use crate::core::facts::role::Role;
+use crate::core::facts::role::{PLACES_ACTORS, Role};
 use crate::core::facts::seen::{Seen, Unseen};
 use crate::core::facts::sidecar::Sidecar;
 use crate::core::health::AppHealth;
@@ -176,17 +177,30 @@ pub async fn hash(cluster: &Cluster, namespace: &str) -> Hash {
     if is_rendezvous { Hash::Rendezvous } else { ring }
 }
 
+/// Fetches the metrics of the replicas that place actors: those of placement, or else those of the scheduler. Replicas
+/// that do not answer are left out.
+async fn metrics_of_placement(cluster: &Cluster, placement: &[Pod]) -> Vec<Metrics> {
+    let mut pods = placement.to_vec();
+    if pods.is_empty() {
+        pods = control_plane::pods(cluster, Role::Scheduler).await.unwrap_or_default();
+        pods.retain(|pod| pod.has_switch(PLACES_ACTORS));
+    }
+    join_all(pods.iter().map(|pod| control_plane::metrics(cluster, pod))).await.into_iter().flatten().collect()
+}
+
 pub async fn actors(cluster: &Cluster, namespace: Option<&str>) -> Result<Actors> {
-    let placement = control_plane::pods(cluster, Role::Placement).await;
+    let placement = control_plane::pods(cluster, Role::Placement).await.unwrap_or_default();
     let brief = cluster.within_part(TIME_SHARE);
-    let (sidecars, tables, components) = tokio::join!(
+    let (sidecars, tables, metrics, components) = tokio::join!(
         sidecars(cluster, namespace),
-        tables(&brief, placement.as_deref().unwrap_or_default()),
+        tables(&brief, &placement),
+        metrics_of_placement(&brief, &placement),
         inventory::components(&brief, namespace),
     );
     let (sidecars, components) = (sidecars?, components.as_deref().ok());
-    Ok(match tables {
+    let actors = match tables {
         Some(tables) => Actors::placed(&tables, namespace, &sidecars, components),
         None => Actors::reported_by(&sidecars, components),
-    })
+    };
+    Ok(actors.with_drains(&metrics, namespace))
 }

@@ -54,9 +54,12 @@ pub struct Args {
     /// Time to wait for the answer to a PING; 1s to 10s.
     #[arg(long, value_name = "DURATION", default_value = "3s")]
     pub keepalive_timeout: GoDuration,
-    /// Time that a sidecar has to install a table. After it, placement closes the sidecar's stream.
+    /// Time that a sidecar has to install a table. After it, the other sidecars go on without it.
     #[arg(long, value_name = "DURATION", default_value = "8s")]
     pub disseminate_timeout: GoDuration,
+    /// Further time in which a late sidecar keeps its actors and its stream, to finish its calls; 0s closes the stream.
+    #[arg(long, value_name = "DURATION", default_value = "60s")]
+    pub disseminate_drain_limit: GoDuration,
     /// Time after a round in which changes are collected for the next one; 0s adapts to the load.
     #[arg(long, value_name = "DURATION", default_value = "0s")]
     pub disseminate_coalesce_window: GoDuration,
@@ -184,8 +187,10 @@ impl Args {
         // A replica that is cut off from the leader may keep its streams for `STREAMS_GONE_AFTER`, and the configured
         // time counts only from then.
         let hold = positive("disseminate-hold", self.disseminate_hold)? + STREAMS_GONE_AFTER;
+        let drain_limit = positive("disseminate-drain-limit", self.disseminate_drain_limit)?;
+        let leases = self.actor_lease;
         Ok(HubOptions {
-            settings: Settings { limits, coalesce_window, hold, leases: self.actor_lease, ..Settings::default() },
+            settings: Settings { limits, coalesce_window, hold, drain_limit, leases, ..Settings::default() },
             replication_factor: self.replication_factor,
             replicas: members(&self.initial_cluster).len(),
         })

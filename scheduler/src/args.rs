@@ -152,14 +152,14 @@ pub struct StoreArgs {
     pub etcd_metrics: String,
 }
 
-/// Flags of actor placement. The last four are not upstream's.
+/// Flags of actor placement. The last five are not upstream's.
 #[derive(clap::Args, Clone, Debug)]
 #[command(next_help_heading = "Placement")]
 pub struct PlacementArgs {
     /// Place actors while no placement service runs.
     #[arg(long)]
     pub placement_enabled: bool,
-    /// Time that a sidecar has to install a table. After it, its stream is closed.
+    /// Time that a sidecar has to install a table. After it, the other sidecars go on without it.
     #[arg(long, value_name = "DURATION", default_value = "8s")]
     pub placement_disseminate_timeout: GoDuration,
     /// Time after a round in which changes are collected for the next one; 0s adapts to the load.
@@ -168,6 +168,9 @@ pub struct PlacementArgs {
     /// Time that a host stays in the table after the replica with its stream was lost.
     #[arg(long, value_name = "DURATION", default_value = "30s")]
     pub placement_disseminate_hold: GoDuration,
+    /// Further time in which a late sidecar keeps its actors and its stream, to finish its calls; 0s closes the stream.
+    #[arg(long, value_name = "DURATION", default_value = "60s")]
+    pub placement_disseminate_drain_limit: GoDuration,
     /// On --placement-port, make sidecars from 1.18 on stop their actors when they hear nothing for 30 s. Needs mTLS.
     #[arg(long)]
     pub placement_actor_lease: bool,
@@ -273,6 +276,7 @@ impl PlacementArgs {
             limits: Limits::with_disseminate(at_least("timeout", self.placement_disseminate_timeout, positive)?),
             coalesce_window: at_least("coalesce-window", self.placement_disseminate_coalesce_window, any)?,
             hold: at_least("hold", self.placement_disseminate_hold, any)? + STREAMS_GONE_AFTER,
+            drain_limit: at_least("drain-limit", self.placement_disseminate_drain_limit, any)?,
             leases: self.placement_actor_lease,
             ..Settings::default()
         };

@@ -274,6 +274,11 @@ extraEnvVars, which win if both have a name. Server-side apply refuses two varia
 {{- end -}}
 {{- end -}}
 
+{{/* Takes the values. Returns `global.actors.drainLimit`, also if it is the number 0, or nothing if it is not set. */}}
+{{- define "dapr.drainLimit" -}}
+{{- if not (kindIs "invalid" .global.actors.drainLimit) }}{{ .global.actors.drainLimit }}{{ end -}}
+{{- end -}}
+
 {{/* dict "scope" . "binary" "/operator" "apiVersion" true: command and first arguments, in the debugger if it is on. */}}
 {{- define "dapr.command" -}}
 command:

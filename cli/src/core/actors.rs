@@ -4,14 +4,19 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use actor_owner::{Actor, ActorHost};
+use literals::prometheus::label;
 use rules::nearest;
 use serde::Serialize;
 use serde_json::Value;
 
+use super::facts::metrics::Metrics;
 use super::facts::resource::Resource;
 use super::facts::sidecar::Sidecar;
 use super::output::view::{Block, Cell};
 use super::output::words::{count, items, some, text};
+
+/// The leader's gauge of the hosts that are late for a new table, and keep their actors while they finish their calls.
+const DRAINING_HOSTS: &str = "dapr_placement_draining_hosts";
 
 /// The hash algorithm with which the sidecars of a namespace map an actor to its host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,6 +44,8 @@ pub struct Actors {
     pub silent_pods: Vec<String>,
     /// The apps that have actor types but no actor state store, each as "namespace/app ID".
     pub apps_without_store: BTreeSet<String>,
+    /// The apps that have a host for whose actor calls placement waits now, each as "namespace/app ID".
+    pub draining_apps: BTreeSet<String>,
 }
 
 #[derive(Debug, Serialize)]
@@ -86,7 +93,20 @@ impl Actors {
                 .collect(),
             silent_pods: silent.map(|sidecar| sidecar.pod.clone()).collect(),
             apps_without_store: lacking.map(|sidecar| format!("{}/{}", sidecar.namespace, sidecar.app_id)).collect(),
+            draining_apps: BTreeSet::new(),
         }
+    }
+
+    /// Adds the apps that placement waits for, in one namespace or all. `replicas` has the metrics of the replicas that
+    /// place actors.
+    #[must_use]
+    pub fn with_drains(mut self, replicas: &[Metrics], namespace: Option<&str>) -> Self {
+        let draining =
+            replicas.iter().flat_map(|metrics| metrics.series(DRAINING_HOSTS)).filter(|(_, hosts)| *hosts > 0.0);
+        let apps = draining.filter_map(|(labels, _)| label(labels, "host_namespace").zip(label(labels, "app_id")));
+        let wanted = apps.filter(|(of, _)| namespace.is_none_or(|one| one == *of));
+        self.draining_apps = wanted.map(|(namespace, app_id)| format!("{namespace}/{app_id}")).collect();
+        self
     }
 
     /// Builds the list from the sidecars' own metadata. `components` are the Components of their namespaces, if they
@@ -188,6 +208,13 @@ impl Actors {
         if !self.apps_without_store.is_empty() {
             blocks.push(Block::warning(format!("Not working: {}.", self.lack_of_stores())));
         }
+        if !self.draining_apps.is_empty() {
+            blocks.push(Block::warning(format!(
+                "Waiting: hosts of {} are late for a new table, usually because of long calls. Actors that move wait for \
+                 them; see `kubectl dapr explain placement/long-calls`.",
+                some(&self.draining_apps)
+            )));
+        }
         blocks
     }
 }
@@ -221,6 +248,19 @@ mod tests {
         let owner = |id| actors.owner(("Cart", id), RING).unwrap().address.as_bytes()[9];
         assert_eq!(["1", "5", "17", "abc", "order-42", "low-773", "wrap-83"].map(owner), *b"6575677");
         assert!(actors.owner(("cart", "1"), RING).unwrap_err().ends_with("did you mean Cart?"));
+    }
+
+    #[test]
+    fn apps_are_named_while_placement_waits_for_their_hosts() {
+        let series =
+            [("shop", "cart", 2), ("shop", "billing", 0), ("other", "cart", 1)].map(|(namespace, app, hosts)| {
+                format!("{DRAINING_HOSTS}{{host_namespace=\"{namespace}\",app_id=\"{app}\"}} {hosts}\n")
+            });
+        let replicas = [Metrics::default(), Metrics(series.concat())];
+        let actors = |namespace| Actors::placed(&tables(), namespace, &[], None).with_drains(&replicas, namespace);
+        assert_eq!(Vec::from_iter(actors(None).draining_apps), ["other/cart", "shop/cart"]);
+        assert_eq!(Vec::from_iter(actors(Some("shop")).draining_apps), ["shop/cart"]);
+        assert_eq!([Some("shop"), Some("empty")].map(|namespace| actors(namespace).view().len()), [2, 1]);
     }
 
     /// Results of Dapr 1.19's own hash.

@@ -95,6 +95,7 @@ mod tests {
             version: 1,
             changes: vec![(host.name.clone(), host.entry())],
             protocol: Protocol::Ring,
+            has_long_drain: false,
         };
         let record = NamespaceRecord { namespace: namespace.into(), record };
         (authorize(&Caller::Unauthenticated, &claim).is_ok(), record.encode().len())

@@ -4,6 +4,7 @@
 //! The series of a namespace exist only on the leader, until it removes the empty namespace or stops leading.
 
 mod in_scheduler;
+mod long_drains;
 mod values;
 
 use std::sync::atomic::AtomicU64;
@@ -18,6 +19,7 @@ use prometheus_client::registry::Registry;
 
 use crate::core::RoundSummary;
 pub use in_scheduler::InScheduler;
+pub use long_drains::{LongDrains, NamespaceDrains};
 pub use values::{escape, gauge};
 
 /// A phase of sending a new table (LOCK, commit, UPDATE or UNLOCK) counts as a stall if it takes longer than this.
@@ -85,6 +87,7 @@ pub struct Metrics {
     pub streams: Gauge,
     pub queued: Gauge,
     pub held: Gauge,
+    pub long_drains: LongDrains,
     pub rounds: Counter,
     pub phases: Family<OfPhase, Histogram>,
     pub stalls: Family<OfPhase, Counter>,
@@ -144,6 +147,7 @@ impl Metrics {
             streams: Gauge::default(),
             queued: Gauge::default(),
             held: Gauge::default(),
+            long_drains: LongDrains::default(),
             rounds: Counter::default(),
             phases: Family::new_with_constructor(durations),
             stalls: Family::default(),
@@ -184,6 +188,7 @@ impl Metrics {
         r.register("streams", "Open streams", self.streams.clone());
         r.register("queued_streams", "Streams that wait for their first table", self.queued.clone());
         r.register("held_hosts", "Hosts that stay in the table although their stream was lost", self.held.clone());
+        self.long_drains.register(r);
         r.register("rounds", "Finished rounds", self.rounds.clone());
         r.register("round_phase_seconds", "Duration of a phase", self.phases.clone());
         r.register("stalls", "Phases that took over 100 ms", self.stalls.clone());

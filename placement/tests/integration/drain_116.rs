@@ -81,7 +81,7 @@ fn a_1_16_host_that_was_unlocked_early_keeps_its_actors_when_its_replica_is_lost
         namespace.open(seq, &["a"], V117);
         namespace.settle(&[9, 3]);
     }
-    namespace.open(2, &["a"], V116);
+    namespace.open(2, &["b"], V116);
     namespace.ack(9, Operation::Lock);
     namespace.ack(3, Operation::Lock);
     namespace.wait(15_000);

@@ -1,5 +1,7 @@
 //! For how long the leader holds hosts that have a lease, and how the next leader knows them.
 
+use std::time::Duration;
+
 use actor_placement::core::{Dissemination, Event, Host, Moment, Settings, SidecarVersion};
 
 use crate::support::namespace::{Namespace, host, id};
@@ -10,9 +12,9 @@ fn open(namespace: &mut Namespace, seq: u64, leased: bool) {
     namespace.step(Event::Opened { stream: id(seq), host, sidecar_version: SidecarVersion::V118 });
 }
 
-/// Host 9 is on another replica.
+/// Host 9 is on another replica. A host that is late in a round loses its stream at once.
 fn with_two_hosts(leased: bool) -> Namespace {
-    let mut namespace = Namespace::new();
+    let mut namespace = Namespace::with(Settings { drain_limit: Duration::ZERO, ..Settings::default() });
     for seq in [1, 9] {
         open(&mut namespace, seq, leased);
         namespace.settle(&[1, 9]);

@@ -7,6 +7,7 @@ mod drain_116;
 mod failover;
 mod hostile_neighbours;
 mod leased_hosts;
+mod long_drains;
 mod metric_names;
 mod metrics_and_health;
 mod mtls;

@@ -290,7 +290,7 @@ async fn connect_slowly(server: &Server, first: Host) -> Stream {
 
 #[tokio::test]
 async fn a_limit_counts_from_when_the_order_was_written() {
-    let server = Server::alone(&["--disseminate-timeout=3s"]).await;
+    let server = Server::alone(&["--disseminate-timeout=3s", "--disseminate-drain-limit=0s"]).await;
     // The table repeats the host name for each actor type, and so has half a megabyte.
     let long = "h".repeat(200);
     let entities = (0..1000).map(|index| format!("type-{index}")).collect();

@@ -3,12 +3,11 @@
 //! The time counts from the LOCK of a sidecar's newest round. Before that, one that connects or was cut off waits for the
 //! running round, which a slow neighbour can draw out to all its limits (docs/limits.md#delays-by-a-slow-sidecar).
 //!
-//! A leader that inherits an unfinished round has no safe table while a host is held. So until the first UNLOCK after
-//! trouble, the limits also start again when a leased host is late.
+//! The limits also start again at the end of a long drain, for the draining host and those that share its actor types.
 
 use std::time::Duration;
 
-use super::world::{Cluster, Seen};
+use super::world::{Cluster, Pod, Seen};
 use super::{Chaos, Fault, Invariant, catches, holds, holds_for};
 
 /// LOCK 4.5 s and UPDATE 8 s, or 14 s for 1.16.
@@ -20,17 +19,23 @@ impl Invariant for BoundedLock {
     fn check(&mut self, cluster: &Cluster, _: &Seen) -> Result<(), String> {
         let is_overdue = |since: &Duration| cluster.last_trouble().max(*since) + BOUND < cluster.now();
         // A round cannot unlock sidecars that are frozen.
-        for sidecar in cluster.pods.iter().map(|p| &p.sidecar).filter(|sidecar| !sidecar.was_frozen) {
-            let since = sidecar.locked_since.map(|since| {
-                let awaits_host = (sidecar.unlocked_at < cluster.last_trouble()).then(|| cluster.last_late_lease());
-                since.max(sidecar.newest_round.1).max(awaits_host.unwrap_or_default())
-            });
+        for pod in cluster.pods.iter().filter(|pod| !pod.sidecar.was_frozen) {
+            let sidecar = &pod.sidecar;
+            let since = sidecar.locked_since.map(|since| since.max(sidecar.newest_round.1));
+            let since = since.filter(is_overdue).map(|since| since.max(last_drain_beside(cluster, pod)));
             if let Some(since) = since.filter(is_overdue) {
                 return Err(format!("{} is locked since {since:?}", sidecar.name));
             }
         }
         Ok(())
     }
+}
+
+/// The end of the last long calls for which this sidecar may have had to wait.
+fn last_drain_beside(cluster: &Cluster, pod: &Pod) -> Duration {
+    let neighbours = cluster.pods.iter().filter(|other| other.namespace == pod.namespace).map(|other| &other.sidecar);
+    let awaited = neighbours.filter(|other| other.shares_types_with(&pod.sidecar));
+    awaited.map(|other| other.drained_at).max().unwrap_or_default()
 }
 
 #[test]

@@ -19,7 +19,9 @@ pub const LEASED_HOLD: Duration = Duration::from_secs(20);
 pub fn is_on(seed: u64, fault: Fault, chaos: Chaos) -> bool {
     match chaos {
         Chaos::Silence => fault != Fault::NoLease,
-        Chaos::Everything | Chaos::Sidecars => fault == Fault::None && roll(seed, &[18]).is_multiple_of(4),
+        Chaos::Everything | Chaos::Sidecars | Chaos::LongCalls => {
+            fault == Fault::None && roll(seed, &[18]).is_multiple_of(4)
+        }
         _ => false,
     }
 }
@@ -76,7 +78,8 @@ impl Invariant for Renewed {
             let (sidecar, timer) = (&pod.sidecar, &pod.sidecar.timer);
             let stands =
                 timer.runs_since.is_none() && timer.last.is_some_and(|(_, at)| at + LONGEST_DELAY < cluster.now());
-            if sidecar.version == SidecarVersion::V118 && stands {
+            // The renewal after an UPDATE is read only when the drain is over.
+            if sidecar.version == SidecarVersion::V118 && stands && sidecar.drains_until < cluster.now() {
                 return Err(format!("the timer of {} stands since {:?}", sidecar.name, timer.last));
             }
         }

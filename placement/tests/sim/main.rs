@@ -10,7 +10,7 @@
 //! - Logs are truncated after snapshots, which are sent to replicas that lack more.
 //! - The operator adds, removes and moves replicas, whose lists of members differ for a while.
 //! - The clocks of replicas differ by up to 5 % and may leap.
-//! - Sidecars crash, reconnect, vanish without closing their connection, freeze, and change their types.
+//! - Sidecars crash, reconnect, vanish without closing their connection, freeze, change their types, and run long calls.
 //!
 //! Then all faults end, and by [`END`] the cluster must have recovered. A run ends when it has been well for [`CALM`].
 //!
@@ -30,6 +30,7 @@ mod fleet;
 mod heal;
 mod lease;
 mod link;
+mod long_calls;
 mod no_early_table;
 mod one_actor_owner;
 mod one_leader;
@@ -94,6 +95,8 @@ enum Fault {
     SkippedTypes,
     /// Hosts that gain actors from 1.16 sidecars are unlocked at once.
     SkippedDrain,
+    /// A host loses its stream and its actors as soon as it misses the timeout of a phase.
+    DroppedWhileDraining,
     /// One UNLOCK in ten does not reach its sidecar.
     LostUnlock,
     /// A replica is not told that a stream was half-closed.
@@ -138,6 +141,8 @@ enum Chaos {
     Silence,
     /// The sidecars of one namespace change all the time, on slow disks. There are no faults.
     Greed,
+    /// Hosts join, leave and change their types while others run long calls. A replica may be lost meanwhile.
+    LongCalls,
     /// An older sidecar joins a namespace of 1.19 sidecars. There are no faults.
     Switch,
 }

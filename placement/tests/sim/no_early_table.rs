@@ -1,5 +1,5 @@
 //! In a steady cluster, no sidecar is sent a table before it has the LOCK of that round. Only its first table comes
-//! together with LOCK and UNLOCK, and 1.16 acknowledges nothing.
+//! together with LOCK and UNLOCK, 1.16 acknowledges nothing, and rounds do not wait for a sidecar that is late.
 
 use actor_placement::core::SidecarVersion;
 
@@ -13,7 +13,12 @@ impl Invariant for AfterLock {
         let Seen::Given { who, table } = seen else { return Ok(()) };
         let sidecar = &cluster.pods[*who].sidecar;
         let is_in_round = sidecar.table.is_some() && sidecar.version != SidecarVersion::V116;
-        if is_in_round && cluster.is_steady_since(sidecar.unlocked_at) && sidecar.lock_version != table.version {
+        let may_be_late = sidecar.may_be_late() || cluster.pods[*who].was_greedy;
+        if is_in_round
+            && !may_be_late
+            && cluster.is_steady_since(sidecar.unlocked_at)
+            && sidecar.lock_version != table.version
+        {
             return Err(format!("table {} was sent before {} acknowledged its lock", table.version, sidecar.name));
         }
         Ok(())

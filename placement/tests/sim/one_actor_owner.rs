@@ -1,5 +1,5 @@
-//! No two sidecars run the same actor, neither by their current tables nor while their turns end after the loss of a
-//! replica.
+//! No two sidecars run the same actor, neither by their current tables, nor in long calls, nor while their turns end
+//! after the loss of a replica.
 //!
 //! Ignores cases that the protocol cannot prevent (docs/adr/0002-streams-on-followers.md): frozen sidecars; turns that
 //! outlast a hold because a replica was suspended (see `suspension`); turns of 1.16 that continue under a LOCK while
@@ -37,9 +37,10 @@ impl Invariant for OneOwner {
         for namespace in ["default", "other"] {
             for actor_type in ["a", "b", "c"] {
                 let here = provable.iter().filter(|p| p.namespace == namespace).map(|p| &p.sidecar);
-                let running = here.filter(|s| !s.given_up.contains(actor_type)).map(|s| {
+                let running = here.map(|s| {
                     let ending = if self.forgot(s) { 0 } else { s.drains(now, actor_type) };
-                    (s, s.claims(actor_type) | ending)
+                    let short = if s.given_up.contains(actor_type) { 0 } else { s.claims(actor_type) | ending };
+                    (s, short | s.calls.protected(now, actor_type))
                 });
                 have_one_owner(actor_type, &running)?;
             }

@@ -36,6 +36,7 @@ impl Plan {
             Chaos::Suspensions => plan.suspend(sidecars),
             Chaos::Silence => plan.silence(),
             Chaos::Greed => plan.greed(sidecars),
+            Chaos::LongCalls => plan.changes_during_calls(sidecars),
         }
         plan
     }
@@ -53,6 +54,7 @@ impl Plan {
         for _ in 0..self.rng.random_range(1..8) {
             self.harm_sidecar(sidecars);
         }
+        self.maybe_long_calls(sidecars);
     }
 
     fn sidecars(&mut self, sidecars: usize) {
@@ -61,6 +63,45 @@ impl Plan {
         }
         for _ in 0..self.rng.random_range(3..14) {
             self.harm_sidecar(sidecars);
+        }
+        self.maybe_long_calls(sidecars);
+    }
+
+    fn maybe_long_calls(&mut self, sidecars: usize) {
+        if self.rng.random_bool(0.5) {
+            self.long_calls(sidecars);
+        }
+    }
+
+    /// Begins long calls on some of the sidecars, and returns when.
+    fn long_calls(&mut self, sidecars: usize) -> Duration {
+        let at = ms(self.rng.random_range(9000..18_000));
+        for who in 0..sidecars {
+            if self.rng.random_bool(0.5) {
+                self.steps.push((at, Happening::LongCalls(who, ms(self.rng.random_range(5000..22_000)))));
+            }
+        }
+        at
+    }
+
+    fn changes_during_calls(&mut self, sidecars: usize) {
+        let at = self.long_calls(sidecars);
+        for _ in 0..self.rng.random_range(1..5) {
+            let (who, then) = (self.rng.random_range(0..sidecars), at + ms(self.rng.random_range(0..6000)));
+            match self.rng.random_range(0..4) {
+                0 => self.steps.extend([(then, Happening::Crash(who)), (CHAOS, Happening::Restart(who))]),
+                1 => {
+                    self.steps.push((then, Happening::Retype(who, (0..3).map(|_| self.rng.random_bool(0.6)).collect())))
+                }
+                _ => self.steps.extend([(ms(CALM), Happening::Crash(who)), (then, Happening::Restart(who))]),
+            }
+        }
+        if self.rng.random_bool(0.5) {
+            let (who, then) =
+                (self.rng.random_range(0..REPLICAS), (at + ms(self.rng.random_range(0..14_000))).min(CHAOS));
+            let stop =
+                if self.rng.random_bool(0.5) { Happening::ReplicaLeave(who) } else { Happening::ReplicaCrash(who) };
+            self.restart(who, stop, (then, ms(2000)));
         }
     }
 

@@ -27,6 +27,7 @@ use super::chance::roll;
 use super::fleet::{Fleet, id};
 use super::lease::{LEASED_HOLD, TIMER};
 use super::link::Uplinks;
+use super::long_calls::DRAIN_LIMIT;
 use super::wire::{Listener, Network};
 use super::world::Report;
 use super::{Fault, HOLD};
@@ -99,7 +100,9 @@ fn bounds(seed: u64) -> Bounds {
 fn settings(seed: u64, fault: Fault, leases: bool) -> Settings {
     let mut settings =
         Settings { hold: HOLD, leases, leased_hold: LEASED_HOLD, bounds: bounds(seed), ..Settings::default() };
+    settings.drain_limit = DRAIN_LIMIT;
     match fault {
+        Fault::DroppedWhileDraining => settings.drain_limit = Duration::ZERO,
         Fault::SkippedHold => settings.hold = Duration::ZERO,
         Fault::ShortLeasedHold => (settings.hold, settings.leased_hold) = (TIMER / 2, TIMER / 2),
         Fault::SkippedDrain => settings.limits.v116_drain = Duration::ZERO,

@@ -16,6 +16,7 @@ use testkit::ring::Ring;
 use xxhash_rust::xxh64::xxh64;
 
 use crate::lease::{Meaning, Timer};
+use crate::long_calls::LongCalls;
 use crate::ms;
 
 /// Number of actors of each type whose owners are checked.
@@ -54,8 +55,13 @@ pub struct Sidecar {
     changed: BTreeSet<Arc<str>>,
     /// Turns that continue although the stream is lost or, in 1.16, locked.
     pub draining: Option<Draining>,
-    /// It reads no orders before this time (1.16).
-    pub busy_until: Duration,
+    pub calls: LongCalls,
+    /// It waits for its long calls, and handles nothing before this time.
+    pub drains_until: Duration,
+    /// When its last such wait ends, or would have ended if it had kept its process and its stream.
+    pub drained_at: Duration,
+    /// All actor types that it has ever had.
+    ever_hosted: BTreeSet<Arc<str>>,
     pub unlocked_at: Duration,
     /// It was unlocked on this stream, so turns may run.
     has_run: bool,
@@ -101,6 +107,7 @@ impl Sidecar {
         Self {
             name: format!("10.0.0.{index}:50002").into(),
             version,
+            ever_hosted: types.iter().cloned().collect(),
             types,
             given_up: BTreeSet::new(),
             drain,
@@ -119,7 +126,9 @@ impl Sidecar {
             blocked: BTreeSet::new(),
             changed: BTreeSet::new(),
             draining: None,
-            busy_until: Duration::ZERO,
+            calls: LongCalls::default(),
+            drains_until: Duration::ZERO,
+            drained_at: Duration::ZERO,
             unlocked_at: Duration::ZERO,
             has_run: false,
             locks: 0,
@@ -145,8 +154,42 @@ impl Sidecar {
 
     pub fn retype(&mut self, types: Vec<Arc<str>>) {
         self.given_up.extend(self.types.iter().filter(|known| !types.contains(known)).cloned());
+        self.calls.give_up(&self.given_up);
+        self.ever_hosted.extend(types.iter().cloned());
         self.types = types;
         self.as_introduced = false;
+    }
+
+    /// Begins a call of each actor that it owns, unless it is busy.
+    pub fn begin_long_calls(&mut self, now: Duration, length: Duration, types: &[&str]) {
+        if self.frozen_until.max(self.calls.until) <= now && self.locked_since.is_none() {
+            let hosted = types.iter().filter(|name| !self.given_up.contains(**name));
+            let actors = hosted.map(|name| (Arc::from(*name), self.claims(name))).collect();
+            if let Some(calls) = LongCalls::begin(now, length, actors) {
+                self.calls = calls;
+            }
+        }
+    }
+
+    /// Whether a round may have gone on without this sidecar since it was last unlocked.
+    pub fn may_be_late(&self) -> bool {
+        self.was_frozen || self.unlocked_at <= self.drains_until
+    }
+
+    /// Waits for the long calls if the hosts of their actor types have changed (1.18 and later).
+    fn drain_blocked_types(&mut self) {
+        if self.calls.are_of_any(&self.blocked) {
+            self.drain_long_calls();
+        }
+    }
+
+    fn drain_long_calls(&mut self) {
+        (self.drains_until, self.drained_at) = (self.calls.until, self.drained_at.max(self.calls.until));
+    }
+
+    /// Whether it has, or has had, an actor type that the other one has or has had.
+    pub fn shares_types_with(&self, other: &Self) -> bool {
+        !self.ever_hosted.is_disjoint(&other.ever_hosted)
     }
 
     /// Handles an order and returns its acknowledgement.
@@ -164,6 +207,7 @@ impl Sidecar {
             }
             Order::Update(table) => {
                 self.update(table);
+                self.drain_blocked_types();
                 (ms(1) + if self.version == SidecarVersion::V118 { drain } else { Duration::ZERO }, Operation::Update)
             }
             Order::Unlock(version) => {
@@ -221,6 +265,9 @@ impl Sidecar {
         }
         self.known = blocked.iter().map(|name| (name.clone(), BTreeSet::new())).collect();
         (self.blocked, self.locked_since) = (blocked, is_locked.then(|| self.locked_since.unwrap_or(now)));
+        if operation == Operation::Update {
+            self.drain_blocked_types();
+        }
         self.violation = self.violation.take().or(violation);
         Reply { after: ms(1) + drain, operation, version: round }
     }
@@ -233,10 +280,14 @@ impl Sidecar {
             self.violation = Some(format!("{} got LOCK {version} after {}", self.name, self.lock_version));
         }
         if self.version == SidecarVersion::V116 && self.unlocked_at < now {
-            self.busy_until = now + self.drain;
-            let (since, until, blocked) = (now, self.busy_until, BTreeSet::new());
+            let (since, until, blocked) = (now, now + self.drain, BTreeSet::new());
             let installed = self.installed.clone().filter(|_| self.table.is_some());
             self.draining = installed.map(|installed| Draining { since, until, installed, blocked });
+        }
+        match self.version {
+            SidecarVersion::V116 => self.calls = LongCalls::default(),
+            SidecarVersion::V117 => self.drain_long_calls(),
+            _ => {}
         }
         self.locks += 1;
         self.locked_since = Some(now);
@@ -314,6 +365,7 @@ impl Sidecar {
 
     pub fn die(&mut self) {
         self.alive = false;
+        self.calls = LongCalls::default();
         self.lose_stream();
         self.known.clear();
         self.blocked.clear();
@@ -327,7 +379,7 @@ impl Sidecar {
         self.newest_round = (0, Duration::ZERO);
         self.table = None;
         self.changed.clear();
-        self.busy_until = Duration::ZERO;
+        self.drains_until = Duration::ZERO;
         (self.has_run, self.is_renewed, self.timer) = (false, false, Timer::default());
         self.draining = None;
     }

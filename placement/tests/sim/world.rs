@@ -56,6 +56,12 @@ pub enum Happening {
     Gone(StreamId),
     /// The timer of a sidecar ends, if it still runs since this time.
     Timeout(usize, StreamId, Duration),
+    /// The same for the timer of 1.17, which only a LOCK without UPDATE lets run.
+    LockTimeout(usize, StreamId, u64),
+    /// The sidecar's long calls have ended, so it sends this acknowledgement.
+    Drained(usize, StreamId, WireHost),
+    /// The sidecar begins calls of this length for all actors that it owns.
+    LongCalls(usize, Duration),
     Heartbeat(usize),
     Crash(usize),
     Restart(usize),
@@ -121,6 +127,11 @@ pub enum Seen {
     },
     /// A replica ended the current stream of this sidecar because it did not answer in time.
     TimedOut(usize),
+    /// A 1.17 sidecar has closed its stream, because no UPDATE followed its LOCK in time.
+    GaveUp {
+        who: usize,
+        locked: Duration,
+    },
     /// The timer of a leased sidecar has ended. That is excused if it or its replica has not run.
     Expired {
         who: usize,
@@ -262,7 +273,7 @@ impl Cluster {
             Chaos::Elections => 0,
             Chaos::Isolation | Chaos::Silence | Chaos::Greed | Chaos::Switch => 6,
             Chaos::Everything | Chaos::Forgetful | Chaos::Suspensions => 2 + cluster.roll(&[1]) % 4,
-            Chaos::Sidecars => 2 + cluster.roll(&[1]) % 7,
+            Chaos::Sidecars | Chaos::LongCalls => 2 + cluster.roll(&[1]) % 7,
         };
         for index in 0..usize::try_from(sidecars).expect("a few") {
             cluster.add_sidecar(index);
@@ -290,7 +301,8 @@ impl Cluster {
         let version = if alike || quick { SidecarVersion::V118 } else { version };
         // In a third of the seeds sidecars are of 1.19, except perhaps the first one, which comes later.
         let is_switch = self.chaos == Chaos::Switch;
-        let are_new = is_switch || (self.chaos == Chaos::Everything && self.roll(&[16]).is_multiple_of(3));
+        let are_new = is_switch
+            || (matches!(self.chaos, Chaos::Everything | Chaos::LongCalls) && self.roll(&[16]).is_multiple_of(3));
         let knows_both = are_new && (index > 0 || (!is_switch && draw(5).is_multiple_of(3)));
         let version = if knows_both { SidecarVersion::V119 } else { version };
         let types = types(if alike || is_switch { u64::MAX } else { draw(2) });
@@ -341,9 +353,10 @@ impl Cluster {
 
     /// Whether no replica is stopping, and only messages and periodic events are due.
     pub fn is_calm(&self) -> bool {
-        use Happening::{Heartbeat, Look, Timeout, ToServer, ToSidecar};
-        let is_usual =
-            |what: &Happening| matches!(what, Heartbeat(_) | Look | Timeout(..) | ToServer(..) | ToSidecar(..));
+        use Happening::{Heartbeat, LockTimeout, Look, Timeout, ToServer, ToSidecar};
+        let is_usual = |what: &Happening| {
+            matches!(what, Heartbeat(_) | Look | Timeout(..) | LockTimeout(..) | ToServer(..) | ToSidecar(..))
+        };
         self.leaving.is_empty() && self.queue.values().all(is_usual)
     }
 
@@ -407,6 +420,9 @@ impl Cluster {
             Happening::EndSeen(who, stream, lost) => return self.end_seen(who, stream, lost),
             Happening::Gone(stream) => self.gone(stream),
             Happening::Timeout(who, stream, since) => return self.time_out(who, stream, since),
+            Happening::LockTimeout(who, stream, version) => return self.time_out_lock(who, stream, version),
+            Happening::Drained(who, stream, message) => self.drained(who, stream, message),
+            Happening::LongCalls(who, length) => self.begin_long_calls(who, length),
             Happening::Heartbeat(who) => self.heartbeat(who),
             Happening::Crash(who) => return self.crash(who),
             Happening::Restart(who) => self.restart(who),

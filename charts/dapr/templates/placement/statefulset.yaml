@@ -93,6 +93,9 @@ spec:
         - "--keepalive-timeout={{ .Values.keepAliveTimeout }}"
         - "--disseminate-timeout={{ .Values.disseminateTimeout }}"
         - "--disseminate-coalesce-window={{ .Values.disseminateCoalesceWindow }}"
+        {{- with include "dapr.drainLimit" .Values }}
+        - "--disseminate-drain-limit={{ . }}"
+        {{- end }}
         {{- if .Values.global.actors.lease }}
         - "--actor-lease"
         {{- end }}

@@ -17,6 +17,9 @@ the port and the Services of placement then.
 - "--placement-enabled=true"
 {{- if eq .Values.implementation "rust" }}
 - "--placement-port=50005"
+{{- with include "dapr.drainLimit" .Values }}
+- "--placement-disseminate-drain-limit={{ . }}"
+{{- end }}
 {{- if .Values.global.actors.lease }}
 - "--placement-actor-lease"
 {{- end }}

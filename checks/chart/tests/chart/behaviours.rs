@@ -195,6 +195,19 @@ fn one_value_turns_the_lease_on_wherever_actors_are_placed() {
 }
 
 #[test]
+fn one_value_limits_drains_wherever_actors_are_placed() {
+    let limit = |set: &str, workload| arguments_of(set, workload).into_iter().find(|text| text.contains("drain-limit"));
+    let (value, in_scheduler) = ("global.actors.drainLimit=2m", "global.scheduler.placement.enabled=true");
+    assert_eq!(
+        [limit(DEFAULT, PLACEMENT), limit(in_scheduler, SCHEDULER), limit(value, SCHEDULER)],
+        [None, None, None]
+    );
+    assert_eq!(limit(value, PLACEMENT).unwrap(), "--disseminate-drain-limit=2m");
+    assert_eq!(limit("global.actors.drainLimit=0", PLACEMENT).unwrap(), "--disseminate-drain-limit=0");
+    assert_eq!(limit(&format!("{value},{in_scheduler}"), SCHEDULER).unwrap(), "--placement-disseminate-drain-limit=2m");
+}
+
+#[test]
 fn an_older_scheduler_gets_only_flags_that_it_knows() {
     let cases: [(&str, &[&str]); 6] = [
         ("global.tag=1.18.0-rc.1", &["--workers=2048", "--etcd-max-txn-ops=10000"]),

@@ -89,7 +89,7 @@ pub enum EndReason {
     /// The sidecar uses the scheduler's protocol (rendezvous hashing), but its namespace must use the hash ring,
     /// because some of its sidecars know only the ring.
     OtherProtocol,
-    /// A 1.16 sidecar has been locked for almost 15 s, and there is no table for it yet. It unlocks itself after 15 s,
+    /// A 1.16 sidecar has been locked for almost 15 s, and there is no table that it may use yet. It unlocks itself after 15 s,
     /// and an UNLOCK that arrived after that would leave it blocked.
     UnlockOverdue {
         /// Version of the round whose UNLOCK is overdue.
@@ -110,8 +110,11 @@ pub enum LedgerRecord {
         changes: Vec<(Arc<str>, Option<Entry>)>,
         #[serde(default, skip_serializing_if = "Protocol::is_ring")]
         protocol: Protocol,
+        /// Whether rounds go on without a host that is still draining its calls. Earlier releases ignore this field.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        has_long_drain: bool,
     },
-    /// Every connected host of the round installed the table of this version.
+    /// Every connected host of the round installed the table of this version, and none is still draining.
     Settled { version: u64 },
     /// Deletes the ledger, because the namespace has had no streams and no hosts for `Settings::forget`. `version` is
     /// that of its last, empty table.
@@ -156,4 +159,9 @@ pub enum Command {
     },
     Propose(LedgerRecord),
     Finished(RoundSummary),
+    /// Report that this host has missed the timeout of a phase, and keeps its actors while it finishes its calls.
+    LongDrain {
+        host: Arc<str>,
+        app_id: Arc<str>,
+    },
 }

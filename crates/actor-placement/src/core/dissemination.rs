@@ -17,6 +17,7 @@ use super::event::Event;
 use super::moment::Moment;
 use super::round::Round;
 use super::round::admission_throttle::AdmissionThrottle;
+use super::round::long_drains::LongDrains;
 use super::round::pacing::Pacing;
 use super::round::phase::Phase;
 use super::round::unlocks::Unlocks;
@@ -49,6 +50,7 @@ pub struct Dissemination {
     pub(super) streams: Streams,
     pub(super) admission_throttle: AdmissionThrottle,
     pub(super) unlocks: Unlocks,
+    pub(super) long_drains: LongDrains,
     /// The next round gets a version above this one, because a sidecar may already have seen this one.
     pub(super) version_floor: u64,
     /// Total size of the tables of all other namespaces, in bytes. It limits how large this namespace's table may get.
@@ -101,6 +103,7 @@ impl Dissemination {
             streams: Streams::default(),
             admission_throttle: AdmissionThrottle::default(),
             unlocks: Unlocks::default(),
+            long_drains: LongDrains::default(),
             version_floor: 0,
             other_tables: 0,
             holds: ledger.hosts.iter().map(hold).collect(),
@@ -178,7 +181,8 @@ impl Dissemination {
             _ => self.round.deadline(&self.settings.limits),
         };
         let vacant = self.vacant_since.filter(|_| !self.is_forgotten).map(|since| since + self.settings.forget);
-        [hold, next, self.owed_unlock_deadline(), self.deferred_unlock_deadline(), vacant].into_iter().flatten().min()
+        let unlocks = [self.owed_unlock_deadline(), self.deferred_unlock_deadline()];
+        [hold, next, self.long_drains.first_deadline(), vacant].into_iter().chain(unlocks).flatten().min()
     }
 
     /// Version of the running round, or of the last one.
@@ -222,6 +226,11 @@ impl Dissemination {
         Counts { admitted: admitted.count(), hosting, queued, held, waiting }
     }
 
+    /// The app id of each host that has missed the timeout of a phase, and keeps its actors while it drains.
+    pub fn draining(&self) -> impl Iterator<Item = &Arc<str>> {
+        self.long_drains.app_ids()
+    }
+
     /// The hosts that `/placement/state` lists: admitted hosts with actor types, and held hosts, whose sidecar version
     /// is `None`.
     pub fn hosts(&self) -> Vec<(Host, Option<SidecarVersion>)> {
@@ -238,6 +247,7 @@ impl Dissemination {
     fn prolong(&mut self, now: Moment, gap: Duration) {
         self.holds.prolong(gap);
         self.unlocks.prolong(gap);
+        self.long_drains.prolong(gap);
         self.round.prolong(now, gap);
     }
 
@@ -291,7 +301,8 @@ impl Dissemination {
         }
     }
 
-    /// Records that a stream acknowledged `phase`. Acknowledgements of other phases and rounds are ignored.
+    /// Records that a stream acknowledged `phase`. Acknowledgements of other phases and rounds are ignored, except that
+    /// one of the current table ends a long drain at any time.
     fn acknowledge(&mut self, now: Moment, id: StreamId, phase: Phase, version: Option<u64>) {
         let Some(stream) = self.streams.get_mut(&id) else { return };
         if version.is_some() && version == stream.pushed_version {
@@ -310,6 +321,9 @@ impl Dissemination {
             && phase == Phase::Lock
         {
             stream.lock_acked = self.version;
+        }
+        if phase == Phase::Update && version == Some(self.tables.version()) {
+            self.drained(now, id);
         }
     }
 

@@ -24,7 +24,7 @@ use super::dissemination::Dissemination;
 use super::moment::Moment;
 use super::round::phase::Phase;
 use super::sidecar::host::SidecarVersion;
-use super::sidecar::stream::{BlockedTypes, Stage, Stream, StreamId};
+use super::sidecar::stream::{BlockedTypes, Installed, Stage, Stream, StreamId};
 use super::table::holds::Hold;
 use replica_streams::StreamState;
 
@@ -74,6 +74,9 @@ impl Dissemination {
             // The sidecar got an UNLOCK on this stream, which released any actor types that an earlier stream had left
             // blocked.
             stream.blocked_types = BlockedTypes::None;
+            let has_current = state.table == Some(self.tables.version()) || self.tables.is_settled();
+            stream.installed =
+                if has_current { Installed::Table(self.tables.current().clone()) } else { Installed::Unknown };
         }
         let undisturbed = state.locked.is_none() && state.table == Some(self.tables.version());
         if undisturbed && self.round.phase == Phase::Idle {
@@ -98,8 +101,7 @@ impl Dissemination {
             self.pacing.force();
         }
         if state.table == Some(self.tables.version()) && sidecar_version != SidecarVersion::V116 {
-            // The stream was unlocked with this table, so every connected host of that round had installed it.
-            self.tables.settle();
+            self.tables.note_unlock();
         }
         if concerns_hold {
             self.holds.remove(&stream.host.name);
@@ -125,7 +127,8 @@ impl Dissemination {
             let Some(stream) = self.forget(id) else { continue };
             let name = stream.host.name.clone();
             let has_newer_hold = self.holds.get(&name).is_some_and(|hold| !hold.is_answered_by(id, stream.opened));
-            let entry = self.tables.host(&name).filter(|_| !has_newer_hold && self.streams.of_host(&name).is_empty());
+            let entry = self.tables.host(&name).or_else(|| self.long_drains.entry(&name));
+            let entry = entry.filter(|_| !has_newer_hold && self.streams.of_host(&name).is_empty());
             if let Some(entry) = entry.cloned() {
                 let until = now + self.settings.hold_of(stream.host.leased, time);
                 let lost = Some((id, stream.opened));
@@ -185,7 +188,7 @@ impl Dissemination {
         let late = self.unlocks.owed().filter(|(_, since)| *since + limit <= now).map(|(id, _)| id);
         let has_table = |id: &StreamId| self.round.phase == Phase::Update && self.streams[id].in_round;
         let (unlocked, ended): (Vec<_>, Vec<_>) = late.partition(has_table);
-        self.unlock_early(unlocked, out);
+        self.unlock_early(now, unlocked, out);
         self.end(now, ended, EndReason::UnlockOverdue { version: self.version }, out);
     }
 
@@ -238,7 +241,12 @@ mod tests {
     fn a_replica_lost_under_lock_while_the_table_is_unsettled_stops_the_round() {
         let mut ledger = Ledger::default();
         let changes = [1, 2].map(|seq| (host(seq, &[]).name, host(seq, &["a"]).entry()));
-        ledger.apply(&LedgerRecord::Table { version: 2, changes: changes.into(), protocol: Protocol::Ring });
+        ledger.apply(&LedgerRecord::Table {
+            version: 2,
+            changes: changes.into(),
+            protocol: Protocol::Ring,
+            has_long_drain: false,
+        });
         let mut machine = Dissemination::restore(Settings::default(), &ledger, Moment::default());
         machine.step(Moment::default(), Event::Resumed { streams: vec![locked(1)] });
         machine.step(Moment::default(), Event::Resumed { streams: vec![locked(2)] });
@@ -269,7 +277,12 @@ mod tests {
     fn a_host_outside_the_round_keeps_its_place_whatever_it_reports() {
         let mut ledger = Ledger::default();
         let changes = [1, 2].map(|seq| (host(seq, &[]).name, host(seq, &["a"]).entry()));
-        ledger.apply(&LedgerRecord::Table { version: 1, changes: changes.into(), protocol: Protocol::Ring });
+        ledger.apply(&LedgerRecord::Table {
+            version: 1,
+            changes: changes.into(),
+            protocol: Protocol::Ring,
+            has_long_drain: false,
+        });
         ledger.apply(&LedgerRecord::Settled { version: 1 });
         let mut machine = Dissemination::restore(Settings::default(), &ledger, Moment::default());
         machine.step(Moment::default(), Event::Resumed { streams: vec![locked(1)] });

@@ -3,6 +3,7 @@
 //! A *round* sends a new table by LOCK, UPDATE and UNLOCK. A stream is *queued* until it is *admitted* to rounds.
 
 use super::dissemination::Dissemination;
+use super::round::long_drains::Running;
 use super::round::phase::Phase;
 use super::sidecar::host::SidecarVersion;
 use super::sidecar::stream::{BlockedTypes, Stage, StreamId};
@@ -20,7 +21,7 @@ pub enum Violation {
         version: u64,
     },
     /// A stream has the wrong table. For example, between rounds and once the current table is settled, every admitted
-    /// stream must have it, unless its UNLOCK is deferred.
+    /// stream must have it, unless it stays locked while another host drains.
     #[error("{stream:?} holds table {held:?} instead of {version}")]
     OtherTable { stream: StreamId, held: Option<u64>, version: u64 },
     #[error("{stream:?} is queued and in a round")]
@@ -45,8 +46,9 @@ impl Dissemination {
             return Err(Violation::TableAhead { table: self.tables.version(), version: self.version });
         }
         self.check_indexes()?;
+        let running = self.running();
         for id in self.streams.keys() {
-            self.check_stream(*id)?;
+            self.check_stream(*id, &running)?;
         }
         for name in self.tables.current().hosts.keys() {
             let wanted = !self.streams.of_host(name).is_empty() || self.holds.contains_key(name);
@@ -67,7 +69,7 @@ impl Dissemination {
         Ok(())
     }
 
-    fn check_stream(&self, id: StreamId) -> Result<(), Violation> {
+    fn check_stream(&self, id: StreamId, running: &Running<'_>) -> Result<(), Violation> {
         self.check_blocked_types(id)?;
         let (stream, version) = (&self.streams[&id], self.version);
         if stream.stage == Stage::Queued {
@@ -75,7 +77,7 @@ impl Dissemination {
             return if quiet { Ok(()) } else { Err(Violation::QueuedInRound { stream: id }) };
         }
         match self.round.phase {
-            Phase::Idle if stream.locked.is_some() && self.unlocks.is_deferred(id) => {}
+            Phase::Idle if stream.locked.is_some() && (self.unlocks.is_deferred(id) || running.keeps_locked(id)) => {}
             Phase::Idle => {
                 if let Some(version) = stream.locked {
                     return Err(Violation::LeftLocked { stream: id, version });

@@ -86,6 +86,9 @@ pub struct Settings {
     pub coalesce_window: Duration,
     /// How long a host stays in the table after its replica was lost, if it does not reconnect. See also `leased_hold`.
     pub hold: Duration,
+    /// How long a connected host that has missed the timeout of a phase may go on finishing its actor calls, before
+    /// its stream is ended and other hosts get its actors. With zero, its stream is ended at that timeout.
+    pub drain_limit: Duration,
     /// Whether this replica gives sidecars a [lease](super::Renewals), so that they stop their actors by themselves
     /// when it goes silent.
     pub leases: bool,
@@ -111,6 +114,7 @@ impl Default for Settings {
             bounds: Bounds::default(),
             coalesce_window: Duration::ZERO,
             hold: Duration::from_secs(30),
+            drain_limit: Duration::from_mins(1),
             leases: false,
             leased_hold: STREAMS_GONE_AFTER + SIDECARS_TIMER + LAST_TURNS,
             forget: Duration::from_mins(5),

@@ -27,6 +27,11 @@ pub struct Table {
 }
 
 impl Table {
+    /// Whether the table has this host with this actor type.
+    pub(super) fn lists(&self, host: &Arc<str>, actor_type: &Arc<str>) -> bool {
+        self.hosts.get(host).is_some_and(|entry| entry.entities.binary_search(actor_type).is_ok())
+    }
+
     /// Hosts by actor type, as sidecars read the table.
     pub fn by_type(&self) -> BTreeMap<&Arc<str>, Vec<(&Arc<str>, &Entry)>> {
         let mut types: BTreeMap<_, Vec<_>> = BTreeMap::new();

@@ -158,6 +158,7 @@ impl Coordinator {
             }
             Command::Propose(record) => self.propose(namespace.clone(), record),
             Command::Finished(round) => self.report_finished(namespace, &round),
+            Command::LongDrain { host, app_id } => self.report_long_drain(namespace, &host, &app_id),
         }
         Vec::new()
     }
@@ -242,6 +243,18 @@ impl Coordinator {
         if let Some(left_out) = self.context.log_limiter.next(namespace.clone()) {
             let (count, first) = (streams.len(), streams.first());
             tracing::info!(%namespace, count, ?first, ?reason, left_out, "placement ended streams");
+        }
+    }
+
+    fn report_long_drain(&mut self, namespace: &Arc<str>, host: &str, app_id: &str) {
+        self.namespaces.count_long_drain(namespace, app_id);
+        if let Some(left_out) = self.context.log_limiter.next(namespace.clone()) {
+            let limit = self.context.options.settings.drain_limit;
+            tracing::warn!(
+                %namespace, app_id, host, ?limit, left_out,
+                "a host has not finished its actor calls in time, so the hosts that gain its actors wait for it: \
+                 a shorter drainOngoingCallTimeout of the app, or quicker deactivations, avoid that"
+            );
         }
     }
 

@@ -11,7 +11,7 @@ use proto::placement::absences::{Absence, AbsenceList, ListAbsences, Sidecar};
 use super::NamespaceSummary;
 use super::context::Context;
 use crate::core::{Command, Dissemination, Event, Excess, Ledger, Moment, Phase, Protocol, Table};
-use crate::metrics::{NamespaceGauges, gauge};
+use crate::metrics::{NamespaceDrains, NamespaceGauges, gauge};
 
 /// Maximum number of namespaces, which is as many as Kubernetes supports. A limit is needed because without mTLS any
 /// client can make up new ones.
@@ -51,6 +51,7 @@ struct Namespace {
     machine: Dissemination,
     deadline: Option<Moment>,
     gauges: NamespaceGauges,
+    drains: NamespaceDrains,
     /// This namespace's share of `Namespaces::table_bytes`.
     table_bytes: usize,
     /// Two hosts of the last table whose virtual nodes collide on the hash ring. Kept so that the warning is not
@@ -76,7 +77,8 @@ impl Namespaces {
     fn insert(&mut self, namespace: Arc<str>, machine: Dissemination) {
         let machine = machine.gathering_until(self.gathers_until);
         let gauges = self.context.metrics.of_namespace(&namespace);
-        self.all.insert(namespace, Namespace { machine, deadline: None, gauges, table_bytes: 0, alike: None });
+        let drains = self.context.metrics.long_drains.of_namespace(&namespace);
+        self.all.insert(namespace, Namespace { machine, deadline: None, gauges, drains, table_bytes: 0, alike: None });
     }
 
     pub fn contains(&self, namespace: &Arc<str>) -> bool {
@@ -172,6 +174,12 @@ impl Namespaces {
         alike.filter(|hosts| before.as_ref() != Some(hosts))
     }
 
+    pub fn count_long_drain(&mut self, namespace: &Arc<str>, app_id: &str) {
+        if let Some(state) = self.all.get_mut(namespace) {
+            state.drains.count(app_id);
+        }
+    }
+
     /// The namespaces and hosts that `/placement/state` lists.
     pub fn summaries(&self) -> Vec<NamespaceSummary> {
         let known = self.all.iter().filter(|(_, state)| !state.machine.is_empty());
@@ -215,7 +223,7 @@ impl Namespaces {
     /// Updates the metrics of each namespace, and returns the sums.
     pub fn show_gauges(&self, now: Moment) -> Totals {
         let mut totals = Totals::default();
-        for Namespace { machine, gauges, .. } in self.all.values() {
+        for Namespace { machine, gauges, drains, .. } in self.all.values() {
             let counts = machine.counts();
             totals.queued += counts.queued;
             totals.held += counts.held;
@@ -223,6 +231,7 @@ impl Namespaces {
             totals.commit = totals.commit.max(machine.commit_since().map_or(Duration::ZERO, |since| now - since));
             gauges.runtimes.set(gauge(counts.admitted));
             gauges.actor_runtimes.set(gauge(counts.hosting));
+            drains.show(machine.draining());
         }
         totals
     }

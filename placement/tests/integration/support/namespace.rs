@@ -1,5 +1,6 @@
 //! The state machine of one namespace, driven by hand.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,6 +13,7 @@ pub struct Namespace {
     pub machine: Dissemination,
     pub now: Duration,
     sent: Vec<(u64, Order)>,
+    last_orders: BTreeMap<u64, OrderKind>,
     pub ended: Vec<(u64, EndReason)>,
     /// A stream whose orders are not delivered while this names it.
     pub slow: Option<u64>,
@@ -47,6 +49,7 @@ impl Namespace {
             machine: Dissemination::new(settings),
             now: Duration::from_secs(1),
             sent: Vec::new(),
+            last_orders: BTreeMap::new(),
             ended: Vec::new(),
             slow: None,
             stalled: None,
@@ -83,13 +86,14 @@ impl Namespace {
                 Command::Send { mut streams, order } => {
                     streams.retain(|stream| Some(stream.seq) != self.slow);
                     self.sent.extend(streams.iter().map(|stream| (stream.seq, order.clone())));
+                    self.last_orders.extend(streams.iter().map(|stream| (stream.seq, order.kind())));
                     delivered.push(Event::Delivered { streams, order: order.id() });
                 }
                 Command::End { streams, reason } => {
                     self.ended.extend(streams.iter().map(|stream| (stream.seq, reason.clone())));
                 }
                 Command::Propose(record) => self.replicate(record),
-                Command::Finished(_) => {}
+                Command::Finished(_) | Command::LongDrain { .. } => {}
             }
         }
         assert_eq!(self.machine.check(), Ok(()));
@@ -118,6 +122,10 @@ impl Namespace {
     pub fn ack(&mut self, seq: u64, operation: Operation) {
         let message = Message { operation, version: Some(self.machine.version()), entities: Vec::new() };
         self.step(Event::Received { stream: id(seq), message });
+    }
+
+    pub fn is_unlocked(&self, seq: u64) -> bool {
+        self.last_orders.get(&seq) == Some(&OrderKind::Unlock)
     }
 
     /// Orders on this stream since the last call.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actor_placement::core::{Operation, SidecarVersion, StreamId};
+use proto::placement::v1::Host as WireHost;
 
 use super::{Cluster, Happening, KEEPALIVE, Seen, TYPES};
 use crate::Fault;
@@ -13,14 +14,17 @@ use crate::ms;
 use crate::replica::Process;
 use crate::stream::{Heard, acknowledgement, report};
 
+/// How long 1.17 waits for the UPDATE after a LOCK.
+const LOCK_TIMER: Duration = Duration::from_secs(5);
+
 impl Cluster {
-    /// Whether this is the sidecar's current stream. A frozen sidecar handles the event later.
+    /// Whether this is the sidecar's current stream. A sidecar that is frozen or drains handles the event later.
     fn concerns(&mut self, who: usize, stream: StreamId, what: &Happening) -> bool {
         let sidecar = &self.pods[who].sidecar;
         if sidecar.stream != Some(stream) || !sidecar.alive {
             return false;
         }
-        let thawed = sidecar.frozen_until;
+        let thawed = sidecar.frozen_until.max(sidecar.drains_until);
         if self.due < thawed {
             self.schedule(thawed, what.clone());
             return false;
@@ -45,14 +49,50 @@ impl Cluster {
         };
         let Some(reply) = reply else { return Seen::Moved };
         let message = acknowledgement(&pod.sidecar, pod.namespace, (reply.operation, reply.version));
+        let (version, drains_until) = (pod.sidecar.version, pod.sidecar.drains_until);
         if pod.is_leased && reply.operation == Operation::Lock {
             self.schedule(now + TIMER, Happening::Timeout(who, stream, now));
         }
+        if version == SidecarVersion::V117 && reply.operation == Operation::Lock {
+            self.schedule(now + LOCK_TIMER, Happening::LockTimeout(who, stream, reply.version));
+        }
         debug_assert_ne!(reply.operation, Operation::Report);
-        if let Some(at) = self.arrival(stream, false, reply.after) {
+        if now < drains_until {
+            self.schedule(drains_until, Happening::Drained(who, stream, message));
+        } else if let Some(at) = self.arrival(stream, false, reply.after) {
             self.schedule(at, Happening::ToServer(stream, message));
         }
         Seen::Moved
+    }
+
+    pub(super) fn drained(&mut self, who: usize, stream: StreamId, message: WireHost) {
+        if self.pods[who].sidecar.stream == Some(stream)
+            && let Some(at) = self.arrival(stream, false, Duration::ZERO)
+        {
+            self.schedule(at, Happening::ToServer(stream, message));
+        }
+    }
+
+    /// Calls begin only while the sidecar is certainly connected, so that it is known when a hold of it can begin.
+    pub(super) fn begin_long_calls(&mut self, who: usize, length: Duration) {
+        let now = self.now();
+        if self.is_steady_since(now.saturating_sub(KEEPALIVE)) {
+            self.pods[who].sidecar.begin_long_calls(now, length, &TYPES);
+        }
+    }
+
+    /// A 1.17 sidecar closes its stream, unless it has got an UPDATE or another LOCK since the LOCK of this version.
+    pub(super) fn time_out_lock(&mut self, who: usize, stream: StreamId, version: u64) -> Seen {
+        if !self.concerns(who, stream, &Happening::LockTimeout(who, stream, version)) {
+            return Seen::Nothing;
+        }
+        let sidecar = &self.pods[who].sidecar;
+        let is_ended = self.lines.get(&stream).is_none_or(|line| line.ended);
+        let waits = sidecar.lock_version == version && !sidecar.got_update && !is_ended;
+        let Some(locked) = sidecar.locked_since.filter(|_| waits) else { return Seen::Nothing };
+        self.hang_up(who);
+        self.come_back(who, stream, false);
+        Seen::GaveUp { who, locked }
     }
 
     /// The sidecar gives its stream up, as those from 1.19 on do.
@@ -90,14 +130,16 @@ impl Cluster {
         } else {
             sidecar.lose_stream();
         }
+        let drained = sidecar.calls.until.max(now + drain);
         let wait = between(self.roll(&[7, stream.seq]), ms(250), ms(750));
-        self.schedule(self.now() + drain + wait, Happening::Connect(who));
+        self.schedule(drained + wait, Happening::Connect(who));
         Seen::Moved
     }
 
     /// The sidecar's end of the stream is closed. The replica notices that soon, or by keepalive if the sidecar
     /// vanished.
     pub(super) fn hang_up(&mut self, who: usize) {
+        self.pods[who].sidecar.calls.disown();
         if let Some(stream) = self.pods[who].sidecar.stream
             && let silent = self.vanishes(stream)
             && let Some(at) = self.arrival(stream, false, if silent { KEEPALIVE } else { Duration::ZERO })

@@ -34,7 +34,7 @@ impl Cluster {
         let has_earlier = self.lines.values().any(|line| line.who == who);
         let may_hold_hosts = self.may_hold_hosts();
         let pod = &mut self.pods[who];
-        if !pod.sidecar.alive || pod.sidecar.stream.is_some() {
+        if !pod.sidecar.alive || pod.sidecar.stream.is_some() || now < pod.sidecar.calls.until {
             return;
         }
         pod.streams += 1;
@@ -125,6 +125,10 @@ impl Cluster {
         self.schedule(at, Happening::EndSeen(who, stream, why.contains(" leader")));
         let is_current = self.pods[who].sidecar.stream == Some(stream);
         let is_late = why.starts_with("dissemination timeout");
+        if is_current && !is_late {
+            let now = self.now();
+            self.pods[who].sidecar.calls.note_trouble(now);
+        }
         if is_late && self.leases && self.pods[who].sidecar.version == SidecarVersion::V118 {
             self.note_late_lease();
         }

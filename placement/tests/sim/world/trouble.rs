@@ -44,7 +44,10 @@ impl Cluster {
         let last = if is_whole { self.network.last_trouble() } else { self.now() };
         if last > self.troubled {
             self.troubled = last;
-            self.pods.iter_mut().for_each(|pod| pod.sidecar.as_introduced = false);
+            for pod in &mut self.pods {
+                pod.sidecar.as_introduced = false;
+                pod.sidecar.calls.note_trouble(last);
+            }
         }
     }
 
@@ -65,11 +68,6 @@ impl Cluster {
     pub(super) fn note_late_lease(&mut self) {
         self.held_until = self.now() + LEASED_HOLD;
         self.pods.iter_mut().for_each(|pod| pod.sidecar.as_introduced = false);
-    }
-
-    /// When the last such hold began.
-    pub fn last_late_lease(&self) -> Duration {
-        self.held_until.saturating_sub(LEASED_HOLD)
     }
 
     /// Whether tables may name a late host, or those of a lost replica. None is lost before the first election.

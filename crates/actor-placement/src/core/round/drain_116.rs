@@ -10,7 +10,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::phase::Phase;
-use crate::core::command::Command;
 use crate::core::dissemination::Dissemination;
 use crate::core::moment::Moment;
 use crate::core::sidecar::host::{Entry, SidecarVersion};
@@ -74,7 +73,7 @@ impl Dissemination {
         turns
     }
 
-    /// Lets the round finish without the streams whose UNLOCK is deferred. A 1.16 sidecar among them is recorded as
+    /// Lets the round finish without the streams that stay locked. A 1.16 sidecar among them is recorded as
     /// being owed an UNLOCK, which it must get before its next LOCK.
     pub(in crate::core) fn leave_locked(&mut self, deferred: Vec<StreamId>) {
         for id in deferred {
@@ -84,16 +83,6 @@ impl Dissemination {
                 self.round.v116.remove(&id);
                 self.unlocks.owe(id, self.round.started);
             }
-        }
-    }
-
-    /// Sends the deferred UNLOCKs that are due. Does nothing during a round, because the streams then wait for that
-    /// round's UNLOCK.
-    pub(in crate::core) fn send_deferred_unlocks(&mut self, now: Moment, out: &mut Vec<Command>) {
-        if self.round.phase == Phase::Idle {
-            let due = self.unlocks.expire(now).into_iter();
-            let locked = due.filter(|id| self.streams.get(id).is_some_and(|s| s.locked.is_some())).collect();
-            self.unlock_streams(locked, out);
         }
     }
 

@@ -1,10 +1,11 @@
 //! Moves a namespace through its *rounds*, which send a new table to the sidecars by LOCK, UPDATE and UNLOCK. Decides
-//! when a round starts, when a phase is complete, and which streams are ended because they acknowledge too late.
+//! when a round starts, when a phase is complete, and what happens to streams that acknowledge too late.
 //!
 //! - A *queued* stream waits to be admitted to rounds. A *stale* one is queued, and may use an outdated table.
 //! - A *held* host has lost its stream, but stays in the table because it may still run actors.
 //! - An UNLOCK is *deferred* while a 1.16 sidecar may still run actors that the host gains. It is *owed* to a 1.16
 //!   sidecar that is still locked from an earlier round.
+//! - A host with a *long drain* has missed a timeout, and keeps its actors until its calls have ended.
 //! - A *forced* round starts even if the table does not change.
 //!
 //! Version numbers such as 1.16 are those of the sidecar, daprd.
@@ -19,7 +20,7 @@ use crate::core::dissemination::Dissemination;
 use crate::core::event::Cut;
 use crate::core::moment::Moment;
 use crate::core::sidecar::host::SidecarVersion;
-use crate::core::sidecar::stream::{BlockedTypes, Stage, StreamId};
+use crate::core::sidecar::stream::{BlockedTypes, Installed, Stage, StreamId};
 use crate::core::table::Table;
 use crate::core::table::records::HostChange;
 
@@ -28,6 +29,7 @@ impl Dissemination {
     /// arrived in time are read first.
     pub(in crate::core) fn expire(&mut self, now: Moment, out: &mut Vec<Command>) {
         self.expire_holds(now);
+        self.expire_long_drains(now, out);
         self.expire_limits(now, out);
         self.expire_owed_unlocks(now, out);
     }
@@ -35,7 +37,7 @@ impl Dissemination {
     /// Advances until the next step needs an acknowledgement, a commit or time.
     pub(in crate::core) fn advance(&mut self, now: Moment, out: &mut Vec<Command>) {
         loop {
-            self.send_deferred_unlocks(now, out);
+            self.unlock_between_rounds(now, out);
             let done = self.round.is_acknowledged();
             let moved = match self.round.phase {
                 Phase::Idle => self.leave_idle(now, out),
@@ -47,6 +49,25 @@ impl Dissemination {
             if !moved {
                 return;
             }
+        }
+    }
+
+    /// Unlocks the streams that the last round left locked, once the drains that they wait for are over. Does nothing
+    /// during a round, because the streams then wait for that round's UNLOCK.
+    fn unlock_between_rounds(&mut self, now: Moment, out: &mut Vec<Command>) {
+        if self.round.phase != Phase::Idle {
+            return;
+        }
+        let mut due = self.unlocks.expire(now);
+        if self.long_drains.take_ended() {
+            due = self.streams.keys().copied().filter(|id| !self.unlocks.is_deferred(*id)).collect();
+            self.record_settled(out);
+        }
+        due.retain(|id| self.streams.get(id).is_some_and(|stream| stream.locked.is_some()));
+        if !due.is_empty() {
+            let running = self.running();
+            due.retain(|id| !running.keeps_locked(*id));
+            self.unlock_streams(due, out);
         }
     }
 
@@ -99,7 +120,7 @@ impl Dissemination {
         let may_enter = !self.streams.queued().is_empty()
             && self.admission_throttle.may_enter(now, self.streams.load().table_bytes());
         let is_ledger_wrong = self.tables.is_ledger_wrong() || !self.is_protocol_recorded();
-        if !self.tables.is_settled() || is_ledger_wrong || (may_enter && self.expects_a_round()) {
+        if !self.tables.is_settled() || is_ledger_wrong || (may_enter && self.has_queued_for_round()) {
             self.pacing.force();
         }
         if self.pacing.must_wait(now) {
@@ -115,12 +136,16 @@ impl Dissemination {
         }
     }
 
-    /// Whether one of upstream's test clients with actor types is queued and could join. Such a client expects a LOCK
-    /// and acknowledges it before it gets a table, so it needs a full round even if the table already lists it.
-    fn expects_a_round(&self) -> bool {
-        let hosts = |id: &StreamId| !self.streams[id].host.entities.is_empty();
-        let is_op_less = |id: &&StreamId| self.streams[*id].sidecar_version == SidecarVersion::OpLess;
-        self.streams.queued().iter().filter(is_op_less).any(|id| hosts(id) && self.may_join(*id))
+    /// Whether a queued stream that could join needs a full round, even if the table already lists it. One of
+    /// upstream's test clients with actor types expects a LOCK, and acknowledges it before it gets a table. A sidecar
+    /// that must stay locked for a long drain cannot be sent the table together with its UNLOCK.
+    fn has_queued_for_round(&self) -> bool {
+        let running = self.running();
+        let needs_round = |id: StreamId| match &self.streams[&id] {
+            stream if stream.sidecar_version == SidecarVersion::OpLess => !stream.host.entities.is_empty(),
+            _ => running.keeps_locked(id),
+        };
+        self.streams.queued().iter().any(|id| needs_round(*id) && self.may_join(*id))
     }
 
     /// Whether the stream can join a round or get the current table now.
@@ -166,6 +191,7 @@ impl Dissemination {
             if let Some(stream) = self.streams.get_mut(id) {
                 stream.pushed_version = Some(version);
                 stream.table = Some(version);
+                stream.installed = Installed::Table(table.clone());
                 stream.early_acks = 0;
                 stream.blocked_types = BlockedTypes::None;
             }
@@ -201,8 +227,8 @@ impl Dissemination {
     }
 
     /// Registers the streams whose acknowledgement the new phase waits for. Test clients that acknowledged in advance
-    /// are left out. 1.16 sidecars are waited for only until the LOCK is delivered, and not at all if they are locked
-    /// already.
+    /// and hosts with a long drain are left out. 1.16 sidecars are waited for only until the LOCK is delivered, and not
+    /// at all if they are locked already.
     fn expect_acks(&mut self) {
         let is_lock = self.round.phase == Phase::Lock;
         for (id, stream) in self.streams.all_mut().filter(|(_, s)| s.in_round) {
@@ -211,7 +237,7 @@ impl Dissemination {
                 stream.early_acks -= 1;
             }
             let acknowledges = stream.sidecar_version != SidecarVersion::V116 || (is_lock && !self.unlocks.owes(*id));
-            if !early && acknowledges {
+            if !early && acknowledges && !self.long_drains.contains(&stream.host.name) {
                 self.round.wait_for(*id, stream.sidecar_version);
             } else if is_lock {
                 stream.lock_acked = self.version;
@@ -245,8 +271,8 @@ impl Dissemination {
             self.send_table(now, table, changed, out);
             return true;
         }
-        let records =
-            self.tables.propose(now, (self.version, self.protocol), changes, self.settings.bounds.record_bytes);
+        let (record_bytes, has_long_drain) = (self.settings.bounds.record_bytes, !self.long_drains.is_empty());
+        let records = self.tables.propose(now, (self.version, self.protocol), changes, record_bytes, has_long_drain);
         out.extend(records.into_iter().map(Command::Propose));
         false
     }
@@ -316,17 +342,24 @@ impl Dissemination {
 
     fn unlock(&mut self, now: Moment, out: &mut Vec<Command>) -> bool {
         self.tables.settle();
-        // `Settled` for an interim table would be ignored, and on a slow disk it would delay the commit of the next
-        // table.
-        if self.tables.is_replicated() {
-            out.push(Command::Propose(LedgerRecord::Settled { version: self.version }));
-        }
+        self.record_settled(out);
         self.round.enter(Phase::Unlock, now);
         self.expect_acks();
-        let (deferred, locked) = self.members().into_iter().partition(|id| self.unlocks.is_too_early(now, *id));
+        let running = self.running();
+        let is_too_early = |id: &StreamId| self.unlocks.is_too_early(now, *id) || running.keeps_locked(*id);
+        let (deferred, locked) = self.members().into_iter().partition(is_too_early);
         self.leave_locked(deferred);
         self.unlock_streams(locked, out);
         true
+    }
+
+    /// Tells the next leader that every host uses the current table, if that is so.
+    fn record_settled(&self, out: &mut Vec<Command>) {
+        // `Settled` for an interim table would be ignored, and on a slow disk it would delay the commit of the next
+        // table.
+        if self.tables.is_settled() && self.tables.is_replicated() && self.long_drains.is_empty() {
+            out.push(Command::Propose(LedgerRecord::Settled { version: self.tables.version() }));
+        }
     }
 
     /// Sends UNLOCK to each of these streams that is still locked, so that none gets it twice.
@@ -339,6 +372,7 @@ impl Dissemination {
             if let Some(stream) = self.streams.get_mut(&id).filter(|s| s.locked.is_some()) {
                 stream.locked = None;
                 stream.table = Some(version);
+                stream.installed = Installed::Table(self.tables.current().clone());
                 if stream.blocked_types == BlockedTypes::Cleared {
                     stream.blocked_types = BlockedTypes::None;
                 }
@@ -366,8 +400,9 @@ impl Dissemination {
         }
     }
 
-    /// Ends the streams that have timed out; the round continues without them. Abandons the round if Raft's commit has
-    /// timed out.
+    /// Handles the streams that have timed out. Those whose hosts may still run actors begin a long drain, and the round
+    /// starts again. The others are ended, and the round continues without them. Abandons the round if Raft's commit
+    /// has timed out.
     fn expire_limits(&mut self, now: Moment, out: &mut Vec<Command>) {
         if self.round.phase == Phase::Idle {
             return;
@@ -377,8 +412,9 @@ impl Dissemination {
             return self.abandon_round();
         }
         let (phase, version) = (self.round.phase, self.version);
-        let mut op_less = false;
-        for (sidecar_version, late) in self.round.overdue(now, &limits) {
+        let (mut op_less, mut has_new_drain) = (false, false);
+        for (sidecar_version, mut late) in self.round.overdue(now, &limits) {
+            has_new_drain |= late.extract_if(.., |id| self.begin_long_drain(now, *id, out)).count() > 0;
             op_less |= !sidecar_version.is_sidecar();
             let limit = limits.of(phase, sidecar_version);
             // Only sidecars that notice a silent connection, by pings or a lease, are held. For the others, no hold
@@ -389,6 +425,9 @@ impl Dissemination {
             let held: Vec<_> = late.iter().copied().filter(notices).collect();
             self.hold(now, &held, limits.after(Cut::Silent));
             self.end(now, late, EndReason::DisseminationTimeout { sidecar_version, limit, version }, out);
+        }
+        if has_new_drain {
+            return self.abandon_round();
         }
         if self.round.started + limits.v116_unlock <= now {
             self.release_v116(now, out);
@@ -403,15 +442,22 @@ impl Dissemination {
     fn release_v116(&mut self, now: Moment, out: &mut Vec<Command>) {
         let streams: Vec<_> = self.round.v116.iter().copied().collect();
         if self.round.phase == Phase::Update {
-            return self.unlock_early(streams, out);
+            return self.unlock_early(now, streams, out);
         }
         self.end(now, streams, EndReason::UnlockOverdue { version: self.version }, out);
     }
 
-    /// Unlocks 1.16 sidecars that have the table of the round, before all other streams have it.
-    pub(in crate::core) fn unlock_early(&mut self, streams: Vec<StreamId>, out: &mut Vec<Command>) {
-        self.round.has_unlocked_early |= !streams.is_empty();
-        self.unlock_streams(streams, out);
+    /// Unlocks 1.16 sidecars that have the table of the round, before all other streams have it. Those that would start
+    /// actors of a host that is still draining lose their stream instead.
+    pub(in crate::core) fn unlock_early(&mut self, now: Moment, streams: Vec<StreamId>, out: &mut Vec<Command>) {
+        if streams.is_empty() {
+            return;
+        }
+        let running = self.running_during_phase();
+        let (ended, unlocked): (Vec<_>, Vec<_>) = streams.into_iter().partition(|id| running.keeps_locked(*id));
+        self.round.has_unlocked_early |= !unlocked.is_empty();
+        self.unlock_streams(unlocked, out);
+        self.end(now, ended, EndReason::UnlockOverdue { version: self.version }, out);
     }
 
     /// Drops the round and forces a new one, because upstream's test clients expect a new LOCK right after a timeout.

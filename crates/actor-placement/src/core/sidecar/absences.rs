@@ -122,7 +122,12 @@ mod tests {
     fn a_new_leader_misses_the_hosts_of_the_table_unless_they_send_pings() {
         for (protocol, expected) in [(Protocol::Ring, vec!["h1 5"]), (Protocol::Rendezvous, vec![])] {
             let mut ledger = Ledger::default();
-            ledger.apply(&LedgerRecord::Table { version: 1, changes: vec![(host(1).name, host(1).entry())], protocol });
+            ledger.apply(&LedgerRecord::Table {
+                version: 1,
+                changes: vec![(host(1).name, host(1).entry())],
+                protocol,
+                has_long_drain: false,
+            });
             assert_eq!(absent(&Dissemination::restore(Settings::default(), &ledger, at(1)), 6), expected);
         }
         let mut machine = Dissemination::new(Settings::default());
@@ -136,7 +141,7 @@ mod tests {
     fn actors_have_moved_only_to_a_connected_host_of_their_type_in_the_table() {
         let mut ledger = Ledger::default();
         let changes = vec![(host(1).name, host(1).entry()), (host(2).name, host(2).entry())];
-        ledger.apply(&LedgerRecord::Table { version: 1, changes, protocol: Protocol::Ring });
+        ledger.apply(&LedgerRecord::Table { version: 1, changes, protocol: Protocol::Ring, has_long_drain: false });
         let mut machine = Dissemination::restore(Settings::default(), &ledger, at(1));
         for (name, kind) in [("h3", "a"), ("h4", "b")] {
             machine.absences.begin(at(1), ("app".into(), name.into()), &[kind.into()]);

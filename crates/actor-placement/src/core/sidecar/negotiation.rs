@@ -162,7 +162,7 @@ mod tests {
                     return answering.map(|stream| Event::Received { stream, message: message.clone() }).collect();
                 }
                 Command::End { streams, reason } => self.ended.extend(streams.iter().map(|s| (s.seq, reason.clone()))),
-                Command::Finished(_) => {}
+                Command::Finished(_) | Command::LongDrain { .. } => {}
             }
             Vec::new()
         }
@@ -236,7 +236,8 @@ mod tests {
     /// A replica of an earlier release must read them, and this one those of earlier releases.
     #[test]
     fn records_of_the_ring_keep_their_encoding() {
-        let record = LedgerRecord::Table { version: 1, changes: Vec::new(), protocol: Protocol::Ring };
+        let record =
+            LedgerRecord::Table { version: 1, changes: Vec::new(), protocol: Protocol::Ring, has_long_drain: false };
         let (text, ledger) = (r#"{"Fixed":{"version":1,"changes":[]}}"#, r#"{"version":0,"settled":"Yes","hosts":{}}"#);
         assert_eq!(serde_json::to_string(&record).unwrap(), text);
         assert_eq!(serde_json::from_str::<LedgerRecord>(text).unwrap(), record);

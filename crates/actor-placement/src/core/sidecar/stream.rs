@@ -1,8 +1,11 @@
 //! The leader's state for one open stream of a sidecar. Sidecars get each table of actor hosts in a *round* of the
 //! orders LOCK, UPDATE and UNLOCK.
 
+use std::sync::Arc;
+
 use super::host::{Host, SidecarVersion};
 use crate::core::moment::Moment;
+use crate::core::table::Table;
 
 /// Identifies a stream across all replicas. It stays the same when the leader changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -36,6 +39,17 @@ pub(in crate::core) enum BlockedTypes {
     Cleared,
 }
 
+/// The oldest table by which a sidecar may still run actor calls.
+#[derive(Clone, Debug)]
+pub(in crate::core) enum Installed {
+    /// The stream has never been unlocked, so its sidecar runs no actors.
+    Nothing,
+    /// The last table that the sidecar has acknowledged, or with which it was unlocked.
+    Table(Arc<Table>),
+    /// The stream was taken over after a failover, and may have missed the current table.
+    Unknown,
+}
+
 #[derive(Clone, Debug)]
 pub(in crate::core) struct Stream {
     pub host: Host,
@@ -50,6 +64,7 @@ pub(in crate::core) struct Stream {
     pub locked: Option<u64>,
     /// Version of the table with which the stream was last unlocked.
     pub table: Option<u64>,
+    pub installed: Installed,
     pub blocked_types: BlockedTypes,
     /// Version of a table that was sent to this stream outside a round. Acknowledgements of it are ignored.
     pub pushed_version: Option<u64>,
@@ -71,6 +86,7 @@ impl Stream {
             lock_acked: 0,
             locked: None,
             table: None,
+            installed: Installed::Nothing,
             blocked_types: if is_v118 { BlockedTypes::Possible } else { BlockedTypes::None },
             pushed_version: None,
             early_acks: 0,

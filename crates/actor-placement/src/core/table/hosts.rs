@@ -21,7 +21,9 @@ use crate::core::sidecar::stream::{Stage, Stream, StreamId};
 impl Dissemination {
     pub(in crate::core) fn open(&mut self, now: Moment, id: StreamId, stream: Stream, out: &mut Vec<Command>) {
         if self.enter(now, id, &stream, out) {
+            // A sidecar opens a new stream only after all its actor calls have ended.
             self.holds.remove(&stream.host.name);
+            self.long_drains.end(&stream.host.name);
             self.insert(now, id, stream);
         }
     }
@@ -126,8 +128,12 @@ impl Dissemination {
     }
 
     /// The entry that the next table should have for this host, from its newest stream with actor types or else from
-    /// its hold. Queued streams count only if `with_queued` is true.
+    /// its hold. Queued streams count only if `with_queued` is true. During a long drain, the host keeps the entry by
+    /// which it began its calls.
     pub(in crate::core) fn desired(&self, name: &Arc<str>, with_queued: bool) -> Option<Entry> {
+        if let Some(entry) = self.long_drains.entry(name) {
+            return Some(entry.clone());
+        }
         let ids = self.streams.of_host(name).iter().rev();
         let mut streams = ids.map(|id| &self.streams[id]).filter(|s| with_queued || s.stage == Stage::Admitted);
         streams.find_map(|s| s.host.entry()).or_else(|| self.holds.get(name).map(|h| h.entry.clone()))
@@ -140,8 +146,12 @@ impl Dissemination {
         self.holds.is_empty() && self.unlocks.deferred().next().is_none()
     }
 
-    /// Compares a host with its entry in the current table, and records or clears its pending change.
+    /// Compares a host with its entry in the current table, and records or clears its pending change. If the host is
+    /// gone, so is its long drain.
     pub(in crate::core) fn recheck(&mut self, now: Moment, name: &Arc<str>) {
+        if self.streams.of_host(name).is_empty() && !self.holds.contains_key(name) {
+            self.long_drains.end(name);
+        }
         let desired = self.desired(name, true);
         let current = self.tables.host(name);
         // A changed lease flag needs a new table, because it tells the next leader how long to hold the host. It is not

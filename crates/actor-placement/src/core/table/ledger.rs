@@ -32,6 +32,9 @@ pub struct Ledger {
     pub hosts: BTreeMap<Arc<str>, Arc<Entry>>,
     #[serde(default, skip_serializing_if = "Protocol::is_ring")]
     pub protocol: Protocol,
+    /// Whether sidecars may have been unlocked with the last table while another host was still draining its calls.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_long_drain: bool,
 }
 
 impl Ledger {
@@ -49,10 +52,11 @@ impl Ledger {
     /// may be split into several records of one version; sidecars get it only after the last one.
     pub fn apply(&mut self, record: &LedgerRecord) {
         match record {
-            LedgerRecord::Table { version, changes, protocol } if self.accepts(*version) => {
+            LedgerRecord::Table { version, changes, protocol, has_long_drain } if self.accepts(*version) => {
                 self.version = *version;
                 self.settled = Settled::No;
                 self.protocol = *protocol;
+                self.has_long_drain = *has_long_drain;
                 for (name, entry) in changes {
                     match entry {
                         Some(entry) => drop(self.hosts.insert(name.clone(), Arc::new(entry.clone()))),
@@ -60,7 +64,9 @@ impl Ledger {
                     }
                 }
             }
-            LedgerRecord::Settled { version } if *version == self.version => self.settled = Settled::Yes,
+            LedgerRecord::Settled { version } if *version == self.version => {
+                (self.settled, self.has_long_drain) = (Settled::Yes, false);
+            }
             LedgerRecord::Forgotten { version } if *version == self.version && self.hosts.is_empty() => {
                 *self = Self::default();
             }
@@ -71,7 +77,7 @@ impl Ledger {
     /// Returns a record that removes all hosts from this ledger.
     pub fn clearing(&self) -> LedgerRecord {
         let changes = self.hosts.keys().map(|name| (name.clone(), None)).collect();
-        LedgerRecord::Table { version: self.version + 1, changes, protocol: self.protocol }
+        LedgerRecord::Table { version: self.version + 1, changes, protocol: self.protocol, has_long_drain: false }
     }
 
     fn accepts(&self, version: u64) -> bool {
@@ -89,6 +95,7 @@ mod tests {
             version,
             changes: vec![(name.into(), is_there.then_some(entry))],
             protocol: Protocol::Ring,
+            has_long_drain: false,
         }
     }
 

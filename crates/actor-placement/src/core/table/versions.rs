@@ -49,6 +49,8 @@ pub(in crate::core) struct Tables {
     protocol: Protocol,
     /// Whether the replicated table was settled, so that a new leader may assume that every host uses it.
     is_relied_on: bool,
+    /// Whether the previous leader may have unlocked sidecars with its last table while a host was still draining.
+    inherits_long_drain: bool,
 }
 
 impl Tables {
@@ -62,6 +64,7 @@ impl Tables {
             replicated: ledger.version,
             protocol: ledger.protocol,
             is_relied_on: ledger.settled == Settled::Yes,
+            inherits_long_drain: ledger.has_long_drain,
         }
     }
 
@@ -91,6 +94,14 @@ impl Tables {
         self.settled = Settled::Yes;
         self.before = None;
         self.is_relied_on |= self.is_replicated();
+    }
+
+    /// Records that an earlier leader has unlocked a stream with the current table. That settles the table, unless
+    /// that leader did not wait for all hosts.
+    pub fn note_unlock(&mut self) {
+        if !self.inherits_long_drain {
+            self.settle();
+        }
     }
 
     /// Whether the current table is the one that Raft committed last. An interim table is not.
@@ -149,6 +160,7 @@ impl Tables {
         (version, protocol): (u64, Protocol),
         mut changes: Vec<HostChange>,
         record_bytes: usize,
+        has_long_drain: bool,
     ) -> Vec<LedgerRecord> {
         let mut hosts = self.table.hosts.clone();
         for (name, entry) in &changes {
@@ -166,7 +178,7 @@ impl Tables {
         let records = into_records(changes, record_bytes);
         let table = Arc::new(Table { version, hosts });
         self.proposal = Some(Proposal { table, names, protocol, since: now, missing: records.len() });
-        records.into_iter().map(|changes| LedgerRecord::Table { version, changes, protocol }).collect()
+        records.into_iter().map(|changes| LedgerRecord::Table { version, changes, protocol, has_long_drain }).collect()
     }
 
     /// Counts one record of the proposed table as committed. Returns the proposal once all of its records are.
@@ -240,7 +252,7 @@ mod tests {
     fn a_table_is_replicated_once_all_of_its_records_are() {
         let mut tables = Tables::restore(&Ledger::default());
         let changes = vec![joins("h1"), joins("h2")];
-        assert_eq!(tables.propose(Moment::default(), (1, Protocol::Ring), changes, 1).len(), 2);
+        assert_eq!(tables.propose(Moment::default(), (1, Protocol::Ring), changes, 1, false).len(), 2);
         assert!(tables.replicated(1).is_none() && tables.is_proposing());
         assert!(tables.replicated(7).is_none(), "a record of another table");
         let proposal = tables.replicated(1).unwrap();
@@ -251,7 +263,7 @@ mod tests {
     fn the_record_after_a_discarded_table_sets_the_ledger_right() {
         let (mut tables, mut ledger) = (Tables::restore(&Ledger::default()), Ledger::default());
         let mut replicate = |tables: &mut Tables, version, changes| {
-            let records = tables.propose(Moment::default(), (version, Protocol::Ring), changes, 1000);
+            let records = tables.propose(Moment::default(), (version, Protocol::Ring), changes, 1000, false);
             for record in &records {
                 ledger.apply(record);
             }

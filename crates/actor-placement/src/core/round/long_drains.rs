@@ -1,0 +1,198 @@
+//! Keeps the actors of a host that *drains* for longer than a round waits, that is, lets its running calls end.
+//!
+//! A *round* sends a new table to the sidecars by LOCK, UPDATE and UNLOCK. A sidecar acknowledges only after it has
+//! drained, which an app may allow to take much longer than the timeout of a phase. When that timeout ends:
+//!
+//! - The host keeps its stream, and its entry in the table. It still gets every LOCK and UPDATE, but no UNLOCK, and no
+//!   round waits for it.
+//! - The round starts again. So Raft records that a host is draining before any sidecar is unlocked, and a 1.17 sidecar
+//!   that is late for its LOCK gets a new one before it would close its stream.
+//! - Hosts that gain actors from the draining one stay locked. All others are unlocked.
+//!
+//! The drain is over when the host acknowledges the current table, reconnects or is gone. After
+//! [`Settings::drain_limit`](crate::core::Settings::drain_limit) its stream is ended. Version numbers such as 1.17 are
+//! those of the sidecar, daprd.
+//!
+//! The new table is not taken back meanwhile. If it were, the other hosts would start new long calls by the old one,
+//! and one of them could be late in every further attempt.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::core::command::{Command, EndReason};
+use crate::core::dissemination::Dissemination;
+use crate::core::moment::Moment;
+use crate::core::sidecar::host::{Entry, SidecarVersion};
+use crate::core::sidecar::stream::{Installed, StreamId};
+use crate::core::table::Table;
+use crate::core::times::Times;
+
+/// The actors whose calls a host may still run.
+#[derive(Clone, Debug)]
+struct Drain {
+    /// The host's entry when these calls began.
+    entry: Arc<Entry>,
+    /// The table of that time. `None` if an earlier leader sent it.
+    table: Option<Arc<Table>>,
+}
+
+/// The hosts that have missed the timeout of a phase, and may still be draining.
+#[derive(Clone, Debug, Default)]
+pub(in crate::core) struct LongDrains {
+    of_host: BTreeMap<Arc<str>, Drain>,
+    /// When the limit of each drain ends.
+    deadlines: Times<Arc<str>>,
+    /// Whether a drain has ended since the hosts that are left locked were last examined.
+    has_one_ended: bool,
+}
+
+impl LongDrains {
+    pub fn is_empty(&self) -> bool {
+        self.of_host.is_empty()
+    }
+
+    pub fn contains(&self, host: &Arc<str>) -> bool {
+        self.of_host.contains_key(host)
+    }
+
+    /// The entry that a draining host keeps in the table, whatever it reports meanwhile.
+    pub fn entry(&self, host: &Arc<str>) -> Option<&Entry> {
+        self.of_host.get(host).map(|drain| &*drain.entry)
+    }
+
+    /// The app id of each draining host.
+    pub fn app_ids(&self) -> impl Iterator<Item = &Arc<str>> {
+        self.of_host.values().map(|drain| &drain.entry.id)
+    }
+
+    /// Records that the host runs no calls by an earlier table any more. Returns whether it was draining.
+    pub fn end(&mut self, host: &Arc<str>) -> bool {
+        let was_draining = self.of_host.remove(host).is_some();
+        self.deadlines.remove(host);
+        self.has_one_ended |= was_draining;
+        was_draining
+    }
+
+    /// Returns whether a drain has ended since the last call.
+    pub fn take_ended(&mut self) -> bool {
+        std::mem::take(&mut self.has_one_ended)
+    }
+
+    pub fn first_deadline(&self) -> Option<Moment> {
+        self.deadlines.first()
+    }
+
+    /// Extends all limits by the time for which the process was suspended.
+    pub fn prolong(&mut self, gap: Duration) {
+        self.deadlines.prolong(gap);
+    }
+}
+
+/// The actor types of which draining hosts may still run calls, indexed so that many hosts can be checked against them.
+pub(in crate::core) struct Running<'a> {
+    machine: &'a Dissemination,
+    /// For each type, the tables by which its calls began, by version. A host that has the type in all of them gains
+    /// none of these actors. `None` if any host may gain some: the table is unknown, or the draining host has lost the
+    /// type.
+    tables: BTreeMap<Arc<str>, Option<BTreeMap<u64, Arc<Table>>>>,
+}
+
+impl Running<'_> {
+    fn add(&mut self, host: &Arc<str>, drain: &Drain) {
+        let current = self.machine.tables.current();
+        for actor_type in &drain.entry.entities {
+            let tables = self.tables.entry(actor_type.clone()).or_insert_with(|| Some(BTreeMap::new()));
+            match (tables.as_mut(), drain.table.as_ref().filter(|_| current.lists(host, actor_type))) {
+                (Some(tables), Some(table)) => drop(tables.insert(table.version, table.clone())),
+                _ => *tables = None,
+            }
+        }
+    }
+
+    /// Whether the stream must not be unlocked with the current table: its host is draining itself, or would start
+    /// actors that a draining host may still run.
+    pub fn keeps_locked(&self, id: StreamId) -> bool {
+        let Some(stream) = self.machine.streams.get(&id).filter(|_| !self.tables.is_empty()) else { return false };
+        let host = &stream.host.name;
+        let gains = |actor_type: &Arc<str>| match self.tables.get(actor_type) {
+            None => false,
+            Some(None) => true,
+            Some(Some(tables)) => tables.values().any(|table| !table.lists(host, actor_type)),
+        };
+        let gains_any = self.machine.tables.host(host).is_some_and(|entry| entry.entities.iter().any(gains));
+        stream.sidecar_version.is_sidecar() && (gains_any || self.machine.long_drains.contains(host))
+    }
+}
+
+impl Dissemination {
+    /// What the host of this stream may still run if it has not acknowledged an order. `None` if it runs no actors, or
+    /// is a 1.16 sidecar, which acknowledges nothing.
+    fn drain_of(&self, id: StreamId) -> Option<Drain> {
+        let stream = self.streams.get(&id).filter(|stream| stream.sidecar_version >= SidecarVersion::V117)?;
+        let table = match &stream.installed {
+            Installed::Nothing => return None,
+            Installed::Table(table) => Some(table.clone()),
+            Installed::Unknown => None,
+        };
+        let entry = table.as_ref().unwrap_or(self.tables.current()).hosts.get(&stream.host.name)?.clone();
+        Some(Drain { entry, table })
+    }
+
+    /// The actors that hosts with a long drain may still run.
+    pub(in crate::core) fn running(&self) -> Running<'_> {
+        let mut running = Running { machine: self, tables: BTreeMap::new() };
+        self.long_drains.of_host.iter().for_each(|(host, drain)| running.add(host, drain));
+        running
+    }
+
+    /// Like [`Self::running`], but also counts the hosts that are draining within the timeout of the running phase.
+    pub(in crate::core) fn running_during_phase(&self) -> Running<'_> {
+        let mut running = self.running();
+        for (id, stream) in self.streams.iter().filter(|(id, stream)| self.round.expects(**id, stream.sidecar_version))
+        {
+            self.drain_of(*id).iter().for_each(|drain| running.add(&stream.host.name, drain));
+        }
+        running
+    }
+
+    /// Begins a long drain for a stream that has missed the timeout of a phase. Returns false if there is nothing to
+    /// wait for, or if waiting is turned off. Otherwise the caller must start the round again.
+    pub(in crate::core) fn begin_long_drain(&mut self, now: Moment, id: StreamId, out: &mut Vec<Command>) -> bool {
+        let Some(drain) = self.drain_of(id).filter(|_| !self.settings.drain_limit.is_zero()) else { return false };
+        let host = self.streams[&id].host.name.clone();
+        out.push(Command::LongDrain { host: host.clone(), app_id: drain.entry.id.clone() });
+        self.long_drains.deadlines.insert(host.clone(), now + self.settings.drain_limit);
+        self.long_drains.of_host.insert(host.clone(), drain);
+        self.recheck(now, &host);
+        true
+    }
+
+    /// Records that a stream has acknowledged the UPDATE with the current table, and so runs no calls by an earlier one.
+    pub(in crate::core) fn drained(&mut self, now: Moment, id: StreamId) {
+        let Some(stream) = self.streams.get_mut(&id).filter(|s| !matches!(s.installed, Installed::Nothing)) else {
+            return;
+        };
+        stream.installed = Installed::Table(self.tables.current().clone());
+        let host = stream.host.name.clone();
+        if self.long_drains.end(&host) {
+            self.recheck(now, &host);
+        }
+    }
+
+    /// Ends the streams of hosts that have drained for longer than the limit. A host that has lost its stream counts
+    /// as draining until its hold ends.
+    pub(in crate::core) fn expire_long_drains(&mut self, now: Moment, out: &mut Vec<Command>) {
+        let (limit, version) = (self.settings.drain_limit, self.version);
+        for host in self.long_drains.deadlines.expire(now) {
+            if let Some(hold) = self.holds.get(&host) {
+                self.long_drains.deadlines.insert(host, hold.until);
+                continue;
+            }
+            for id in self.streams.of_host(&host).to_vec() {
+                let sidecar_version = self.streams[&id].sidecar_version;
+                self.end(now, vec![id], EndReason::DisseminationTimeout { sidecar_version, limit, version }, out);
+            }
+        }
+    }
+}
