@@ -10,9 +10,13 @@ use crate::cache::{Cache, Entry};
 use crate::command;
 use crate::modules::{e2e_folder, go_build, go_compiling};
 use crate::samples::add_sources;
-use crate::upstream::{Part, V1_16, V1_17, V1_18, V1_19};
+use crate::upstream::{Part, Release, V1_16, V1_17, V1_18, V1_19};
 
 const NAME: &str = "robustness";
+
+/// A sidecar of each minor release.
+pub const SIDECARS: [(&Release, Part); 4] =
+    [(&V1_16, Part::Daprd), (&V1_17, Part::Daprd), (&V1_18, Part::Daprd), (&V1_19, Part::ActorSidecar)];
 
 /// Returns the program. If it is not in the cache, runs its own tests and builds it.
 pub fn build(cache: &Cache) -> Result<PathBuf> {
@@ -28,8 +32,7 @@ pub fn build(cache: &Cache) -> Result<PathBuf> {
 /// Builds a sidecar of each minor release, and links to it from `folder` under a name such as `daprd-1.18`.
 pub fn link_sidecars(cache: &Cache, folder: &Path) -> Result<()> {
     fs::create_dir_all(folder).with_context(|| format!("create {}", folder.display()))?;
-    let sidecars = [(V1_16, Part::Daprd), (V1_17, Part::Daprd), (V1_18, Part::Daprd), (V1_19, Part::ActorSidecar)];
-    for (release, part) in sidecars {
+    for (release, part) in SIDECARS {
         let (minor, _) = release.version.rsplit_once('.').context("a version has no patch number")?;
         let (program, link) = (release.build(cache, part)?.join(part.name()), folder.join(format!("daprd-{minor}")));
         // An earlier run may have linked to another patch.

@@ -2,6 +2,7 @@
 package actors
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -66,7 +67,11 @@ func (a Actor) path(rest string) string {
 func Start(planned *plan.Fleet, options Options) *Fleet {
 	turns, err := os.Create(filepath.Join(options.Logs, "turns.log"))
 	bed.Must(err)
-	f := &Fleet{plan: planned, options: options, journal: &journal{file: turns}}
+	history := History{Releases: map[string]string{}, ChangeAllowance: changeAllowance}
+	if slices.Contains(planned.Releases(), "1.17") {
+		history.ChangeAllowance = changeAllowance117
+	}
+	f := &Fleet{plan: planned, options: options, journal: &journal{file: turns, history: history}}
 	f.writeResources()
 	for _, host := range planned.Hosts {
 		f.add(host)
@@ -77,6 +82,7 @@ func Start(planned *plan.Fleet, options Options) *Fleet {
 func (f *Fleet) add(planned plan.Host) *host {
 	f.mutex.Lock()
 	defer f.mutex.Unlock()
+	f.journal.update(func(h *History) { h.Releases[planned.Name] = planned.Release })
 	f.hosts = append(f.hosts, f.startHost(planned))
 	return f.hosts[len(f.hosts)-1]
 }
@@ -150,14 +156,12 @@ func (f *Fleet) CheckReminders(since time.Time) error {
 // History returns what has happened until now.
 func (f *Fleet) History() History { return f.journal.read() }
 
-// Disturb records that actors may wait for this long from now on, and in addition as long as for any change.
-func (f *Fleet) Disturb(length time.Duration, isGlobal bool) {
-	allowance := changeAllowance
-	if slices.Contains(f.plan.Releases(), "1.17") {
-		allowance = changeAllowance117
-	}
+// Disturb records a change of a host, or a fault of a replica if the host is empty. Actors may wait for this long from
+// now on, and in addition as long as for any change.
+func (f *Fleet) Disturb(kind plan.Kind, host string, length time.Duration) {
 	f.journal.update(func(h *History) {
-		h.Disturbances = append(h.Disturbances, Disturbance{time.Now(), length + allowance, isGlobal})
+		h.Events = append(h.Events, Event{time.Now(), kind, host})
+		h.Disturbances = append(h.Disturbances, Disturbance{time.Now(), length + h.ChangeAllowance, host == ""})
 	})
 }
 
@@ -165,7 +169,9 @@ func (f *Fleet) Disturb(length time.Duration, isGlobal bool) {
 func (f *Fleet) Apply(change plan.Change) {
 	log.Printf("CHANGE %s%v%v begins", change.Kind, change.Host, change.New)
 	defer log.Printf("CHANGE %s%v%v ends", change.Kind, change.Host, change.New)
-	f.Disturb(change.For, false)
+	if !slices.Contains(plan.SlowKinds, change.Kind) && change.Kind != plan.Replace {
+		f.Disturb(change.Kind, cmp.Or(change.Host.Name, change.New.Name), change.For)
+	}
 	ctx, cancel := context.WithTimeout(context.Background(), change.For)
 	defer cancel()
 	target := func() *host { return f.those(func(h *host) bool { return h.Host == change.Host })[0] }
@@ -175,11 +181,12 @@ func (f *Fleet) Apply(change plan.Change) {
 	case plan.Leave:
 		target().delete()
 	case plan.Replace:
+		f.Disturb(plan.Join, change.New.Name, 0)
 		added := f.add(change.New)
 		for deadline := time.Now().Add(patience); !added.isReady.Load() && time.Now().Before(deadline); {
 			time.Sleep(100 * time.Millisecond)
 		}
-		f.Disturb(0, false)
+		f.Disturb(plan.Leave, change.Host.Name, 0)
 		target().delete()
 	case plan.Crash:
 		target().crash(change.For)

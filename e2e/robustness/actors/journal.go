@@ -3,6 +3,7 @@ package actors
 import (
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -38,6 +39,9 @@ func (t Turn) String() string {
 	return text
 }
 
+// isLong returns whether the turn took longer than a short one does on a busy machine.
+func (t Turn) isLong() bool { return t.End.Sub(t.Start) > time.Second }
+
 // Disturbance is an event after which the manual allows actors to wait.
 type Disturbance struct {
 	At time.Time
@@ -47,12 +51,25 @@ type Disturbance struct {
 	IsGlobal bool
 }
 
+// Event is the beginning of a change of a host, or of a fault of a replica.
+type Event struct {
+	At   time.Time
+	Kind plan.Kind
+	// Empty for a replica.
+	Host string
+}
+
 // History is everything that the judge needs to know of a trial.
 type History struct {
 	Start, End time.Time
-	// Both are in the order of their starts.
+	// These are in the order of their starts.
 	Turns        []Turn
 	Disturbances []Disturbance
+	Events       []Event
+	// The minor release of each host's sidecar.
+	Releases map[string]string
+	// How long the manual lets actors wait for any change of these hosts.
+	ChangeAllowance time.Duration
 }
 
 // journal records the history, and writes each turn to a file when it ends.
@@ -87,7 +104,10 @@ func (j *journal) begin(actor Actor, host, what string) (end func(isCancelled bo
 // read returns the history until now. Turns that still run end now.
 func (j *journal) read() (copied History) {
 	j.update(func(h *History) {
-		copied = History{h.Start, time.Now(), slices.Clone(h.Turns), slices.Clone(h.Disturbances)}
+		copied = History{
+			h.Start, time.Now(), slices.Clone(h.Turns), slices.Clone(h.Disturbances), slices.Clone(h.Events),
+			maps.Clone(h.Releases), h.ChangeAllowance,
+		}
 	})
 	for index := range copied.Turns {
 		if copied.Turns[index].End.IsZero() {

@@ -2,6 +2,8 @@ package actors
 
 import (
 	"fmt"
+	"maps"
+	"slices"
 	"time"
 
 	"robustness/plan"
@@ -66,6 +68,7 @@ func (w Wait) String() string {
 
 // Waits returns the times between the completed calls of each actor of an app, from the start to the end of the history.
 func (h History) Waits(app plan.App) (all []Wait) {
+	h.Disturbances = h.disturbancesOf(app)
 	for _, actor := range actorsOf(app) {
 		last := h.Start
 		for _, turn := range h.Turns {
@@ -79,12 +82,33 @@ func (h History) Waits(app plan.App) (all []Wait) {
 	return all
 }
 
+// disturbancesOf returns what explains waits of this app's actors, in the order of the starts.
+func (h History) disturbancesOf(app plan.App) []Disturbance {
+	all := slices.DeleteFunc(slices.Clone(h.Disturbances), func(d Disturbance) bool { return app == plan.Neighbour && !d.IsGlobal })
+	for _, turn := range h.Turns {
+		if !turn.isLong() || turn.Actor.App != plan.Reports || app == plan.Neighbour {
+			continue
+		}
+		length := turn.End.Sub(turn.Start)
+		// A host that hangs loses its actors, unless it is of 1.16, which cannot be late.
+		if turn.What == deactivation && h.Releases[turn.Host] != "1.16" {
+			length = min(length, disseminateTimeout+drainLimit)
+		}
+		// Other actors wait for a long turn only if its host has lost a replica, and is held.
+		if app == plan.Reports || h.happened("", turn.Start.Add(-hold), turn.End, plan.Stop, plan.Kill) {
+			all = append(all, Disturbance{At: turn.Start, Allowance: length + h.ChangeAllowance})
+		}
+	}
+	slices.SortStableFunc(all, func(a, b Disturbance) int { return a.At.Compare(b.At) })
+	return all
+}
+
 // wait finds out how much of a wait no disturbance explains. Allowances that overlap do not add up.
 func (h History) wait(actor Actor, from, until time.Time) Wait {
 	w, explainedUntil := Wait{actor, from, until.Sub(from), undisturbedWait}, from
 	for _, d := range h.Disturbances {
 		start, end := later(d.At, explainedUntil), d.At.Add(d.Allowance)
-		if start.Before(until) && end.After(start) && (d.IsGlobal || actor.App != plan.Neighbour) {
+		if start.Before(until) && end.After(start) {
 			w.Allowed += end.Sub(start)
 			explainedUntil = end
 		}
@@ -102,20 +126,30 @@ func later(a, b time.Time) time.Time {
 // Summary is what a trial reports of its actors, also if it passes.
 type Summary struct {
 	Turns, CancelledTurns int
-	// The longest wait of an actor with short calls, in the namespace of the changes and in the other one.
-	CartsWait, NeighbourWait time.Duration
+	// The longest wait of an actor of the type with long turns, of another type, and of another namespace.
+	ReportsWait, CartsWait, NeighbourWait time.Duration
+	// The cases of docs/limits.md in which an actor ran twice.
+	ListedCases []string
 }
 
 func (s Summary) String() string {
-	return fmt.Sprintf("%d turns, %d cancelled; other actors waited %.1f s, another namespace %.1f s",
-		s.Turns, s.CancelledTurns, s.CartsWait.Seconds(), s.NeighbourWait.Seconds())
+	text := fmt.Sprintf("%d turns, %d cancelled; slow actors waited %.1f s, others %.1f s, another namespace %.1f s",
+		s.Turns, s.CancelledTurns, s.ReportsWait.Seconds(), s.CartsWait.Seconds(), s.NeighbourWait.Seconds())
+	for _, listed := range s.ListedCases {
+		text += "; two owners in " + listed
+	}
+	return text
 }
 
 // Judge calls violate with the worst case of each broken rule.
 func (h History) Judge(violate func(rule, format string, values ...any)) *Summary {
 	var longest Overlap
-	actors := map[Actor]bool{}
+	actors, listedCases := map[Actor]bool{}, map[string]bool{}
 	for _, overlap := range h.Overlaps() {
+		if listed := h.ListedCase(overlap); listed != "" {
+			listedCases[listed] = true
+			continue
+		}
 		actors[overlap.First.Actor] = true
 		if overlap.Length > longest.Length {
 			longest = overlap
@@ -137,7 +171,8 @@ func (h History) Judge(violate func(rule, format string, values ...any)) *Summar
 		}
 		return longest
 	}
-	summary := Summary{Turns: len(h.Turns)}
+	summary := Summary{Turns: len(h.Turns), ListedCases: slices.Sorted(maps.Keys(listedCases))}
+	summary.ReportsWait = longestWait(plan.Reports, "slow actors wait")
 	summary.CartsWait = longestWait(plan.Carts, "long wait")
 	summary.NeighbourWait = longestWait(plan.Neighbour, "another namespace waits")
 	for _, turn := range h.Turns {

@@ -50,24 +50,55 @@ func TestOnlyADisturbanceOfThatTimeAndNamespaceExcusesAWait(t *testing.T) {
 			history.Turns = append(history.Turns, Turn{actor, "a", call, at(second), at(second), second > 20 && second < 30})
 		}
 	}
-	both := []string{"long wait", "another namespace waits"}
+	all := []string{"slow actors wait", "long wait", "another namespace waits"}
 	for name, c := range map[string]struct {
 		disturbances []Disturbance
 		expected     []string
 	}{
 		"of placement": {[]Disturbance{{at(19), 10 * time.Second, true}}, nil},
-		"of hosts":     {[]Disturbance{{at(19), 10 * time.Second, false}}, both[1:]},
-		"too short":    {[]Disturbance{{at(19), 5 * time.Second, true}}, both},
-		"two at once":  {[]Disturbance{{at(19), 5 * time.Second, true}, {at(19), 5 * time.Second, true}}, both},
+		"of hosts":     {[]Disturbance{{at(19), 10 * time.Second, false}}, all[2:]},
+		"too short":    {[]Disturbance{{at(19), 5 * time.Second, true}}, all},
+		"two at once":  {[]Disturbance{{at(19), 5 * time.Second, true}, {at(19), 5 * time.Second, true}}, all},
 		"two in a row": {[]Disturbance{{at(19), 5 * time.Second, true}, {at(24), 5 * time.Second, true}}, nil},
-		"too early":    {[]Disturbance{{at(5), 10 * time.Second, true}}, both},
-		"too late":     {[]Disturbance{{at(31), 10 * time.Second, true}}, both},
+		"too early":    {[]Disturbance{{at(5), 10 * time.Second, true}}, all},
+		"too late":     {[]Disturbance{{at(31), 10 * time.Second, true}}, all},
 	} {
 		var broken []string
 		history.Disturbances = c.disturbances
 		history.Judge(func(rule, _ string, _ ...any) { broken = append(broken, rule) })
 		if !slices.Equal(broken, c.expected) {
 			t.Errorf("%s: found %q instead of %q", name, broken, c.expected)
+		}
+	}
+}
+
+func TestAnOverlapPassesOnlyIfTheEventsShowAListedCase(t *testing.T) {
+	slowDeactivation := turn("a", 10, 200, false)
+	slowDeactivation.What = deactivation
+	kill, stop := Event{at(15), plan.Kill, ""}, Event{at(9), plan.Leave, "a"}
+	for name, c := range map[string]struct {
+		first    Turn
+		moved    float64
+		events   []Event
+		release  string
+		isListed bool
+	}{
+		"within the limit":              {turn("a", 10, 200, false), 69, nil, "1.18", false},
+		"beyond the limit":              {turn("a", 10, 200, false), 71, nil, "1.18", true},
+		"within the hold":               {turn("a", 10, 200, false), 44, []Event{kill}, "1.18", false},
+		"beyond the hold":               {turn("a", 10, 200, false), 46, []Event{kill}, "1.18", true},
+		"a deactivation":                {slowDeactivation, 20, nil, "1.18", false},
+		"a deactivation by 1.16":        {slowDeactivation, 20, nil, "1.16", true},
+		"a call of 1.16":                {turn("a", 10, 200, false), 20, nil, "1.16", false},
+		"a deactivation after SIGTERM":  {slowDeactivation, 20, []Event{stop}, "1.18", true},
+		"another host stops":            {slowDeactivation, 20, []Event{{at(9), plan.Leave, "c"}}, "1.18", false},
+		"a type is given up":            {turn("a", 10, 200, false), 20, []Event{{at(12), plan.Unhealthy, "a"}}, "1.18", false},
+		"and a replica is lost as well": {turn("a", 10, 200, false), 20, []Event{{at(12), plan.Unhealthy, "a"}, kill}, "1.18", true},
+	} {
+		history := History{Start: at(0), Turns: []Turn{c.first, turn("b", c.moved, c.moved+1, false)}, Events: c.events}
+		history.Releases = map[string]string{"a": c.release}
+		if listed := history.ListedCase(history.Overlaps()[0]); (listed != "") != c.isListed {
+			t.Errorf("%s: found %q", name, listed)
 		}
 	}
 }

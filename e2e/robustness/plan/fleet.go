@@ -31,6 +31,12 @@ const (
 	SlowDeactivation Kind = "slow deactivations"
 )
 
+// SlowKinds make turns slow, and change no host.
+var SlowKinds = []Kind{LongCalls, LongReminders, LongTimers, SlowDeactivation}
+
+// hang is the length in seconds of a deactivation that outlasts placement's patience.
+const hang = 100
+
 // App is a Deployment whose pods host one actor type.
 type App struct{ Namespace, ID, ActorType string }
 
@@ -132,7 +138,7 @@ func (f *fleetDraft) addBurst(at float64) {
 	switch kind := pick(f.draft, LongCalls, LongCalls, LongReminders, LongTimers, SlowDeactivation, ""); kind {
 	case "":
 	case SlowDeactivation:
-		f.change(kind, at, length, pick(f.draft, f.hostsOf(Reports)...), Host{})
+		f.change(kind, at, pick(f.draft, length, length, length, hang), pick(f.draft, f.hostsOf(Reports)...), Host{})
 	default:
 		f.change(kind, at, length, Host{}, Host{})
 	}

@@ -42,10 +42,14 @@ func startControlPlane(p plan.Plan, programs []string, sidecars *actors.Options)
 	options := bed.Options{Service: p.Service, Replicas: p.Replicas, Prefix: "r", Programs: programs, Logs: sidecars.Logs}
 	flags := []string{fmt.Sprint("--actor-lease=", p.Fleet.HasLease)}
 	if p.Service == "scheduler" {
-		flags = []string{"--placement-enabled", "--placement-port=" + placementPort, fmt.Sprint("--placement-actor-lease=", p.Fleet.HasLease)}
+		flags = []string{
+			"--placement-enabled", "--placement-port=" + placementPort, "--placement-leader-address=" + bed.ServiceAddress,
+			fmt.Sprint("--placement-actor-lease=", p.Fleet.HasLease),
+		}
 	}
 	options.Flags = slices.Concat(bed.MTLSFlags, flags)
 	t := newTrial(options)
+	bed.ServeAsService(t.replicas)
 	for _, r := range t.replicas {
 		if p.Service == "scheduler" {
 			sidecars.Placement = append(sidecars.Placement, r.IP()+":"+placementPort)
@@ -69,7 +73,7 @@ func (t *trial) playAndJudgeActors(p plan.Plan, fleet *actors.Fleet) {
 			if p.Replicas == 1 {
 				fault.For += onlyReplicaAllowance
 			}
-			fleet.Disturb(fault.For, true)
+			fleet.Disturb(fault.Kind, "", fault.For)
 		})
 	}
 	for _, change := range p.Fleet.Changes {

@@ -55,6 +55,8 @@ pub enum Program {
     SlowSync,
     /// The checker of `make robustness`.
     Robustness,
+    /// The sidecars of all minor releases that it runs.
+    ActorHosts,
     /// OpenBao, cert-manager, a released sentry and an API server as plain programs.
     ExternalAuthorities,
     /// Python with Dapr's SDK.
@@ -117,6 +119,7 @@ impl Program {
             Self::PolicyController => modules::kube_router(cache).map(drop),
             Self::SlowSync => bench::go_programs::build("slow-sync").map(drop),
             Self::Robustness => robustness::build(cache).map(drop),
+            Self::ActorHosts => go(&robustness::SIDECARS),
             Self::ExternalAuthorities => {
                 ApiArtifacts::install(cache)?;
                 HELM.install(cache)?;

@@ -1,4 +1,4 @@
-//! A short run of `make robustness`; see docs/robustness.md.
+//! Short runs of `make robustness`; see docs/robustness.md.
 
 use std::process::Command;
 
@@ -10,15 +10,30 @@ e2e::tests! {
     PROCESSES.with(&[Robustness]).timed().about(&[Placement, Scheduler]) => [
         the_scheduler_and_placement_recover_from_overlapping_faults,
     ],
+    PROCESSES.with(&[Robustness, ActorHosts]).timed().about(&[Placement, Scheduler]) => [
+        an_actor_has_one_owner_while_hosts_change_during_long_calls,
+    ],
 }
 
 /// Each story and size with the scheduler, and three seeds with placement. Release e7fe1923 fails most of them.
 const SEEDS: &str = "1,8,13,16,17,21,26,30,39,44,48,275,302,105128025";
 
+/// Long drains with each kind of sidecar. Release 76402e02 fails all of them.
+const ACTOR_SEEDS: &str = "1,10";
+
 fn the_scheduler_and_placement_recover_from_overlapping_faults() -> Result<()> {
-    let cache = Cache::of_user()?;
-    let mut checker = Command::new(robustness::build(&cache)?);
-    checker.args(["-seeds", SEEDS, "-programs"]).arg(ours::programs()?);
+    check(&Cache::of_user()?, &["-seeds", SEEDS])
+}
+
+fn an_actor_has_one_owner_while_hosts_change_during_long_calls() -> Result<()> {
+    let (cache, sidecars) = (Cache::of_user()?, tempfile::tempdir()?);
+    robustness::link_sidecars(&cache, sidecars.path())?;
+    check(&cache, &["-seeds", ACTOR_SEEDS, "-parallel", "2", "-sidecars", &sidecars.path().to_string_lossy()])
+}
+
+fn check(cache: &Cache, arguments: &[&str]) -> Result<()> {
+    let mut checker = Command::new(robustness::build(cache)?);
+    checker.args(arguments).arg("-programs").arg(ours::programs()?);
     checker.arg("-logs").arg(cache.root().join("last-robustness"));
     ensure!(checker.status()?.success(), "a seed has failed");
     Ok(())
