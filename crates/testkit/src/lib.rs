@@ -52,7 +52,11 @@ pub fn golden(manifest_dir: &str, path: &str, actual: &str) {
         std::fs::write(&file, actual).expect("a golden file can be written");
         return;
     }
-    let expected = std::fs::read_to_string(&file)
+    assert_same(&file, actual);
+}
+
+fn assert_same(file: &Path, actual: &str) {
+    let expected = std::fs::read_to_string(file)
         .unwrap_or_else(|error| panic!("golden file {}: {error}; `make golden` writes it", file.display()));
     assert!(
         expected == actual,
@@ -184,6 +188,6 @@ mod tests {
     fn a_golden_file_that_differs_shows_where() {
         let folder = tempfile::tempdir().expect("a folder");
         std::fs::write(folder.path().join("golden"), "a\nb\n").expect("a file");
-        golden(folder.path().to_str().expect("UTF-8"), "golden", "a\nc\n");
+        assert_same(&folder.path().join("golden"), "a\nc\n");
     }
 }
