@@ -17,7 +17,7 @@ use super::event::Event;
 use super::moment::Moment;
 use super::round::Round;
 use super::round::admission_throttle::AdmissionThrottle;
-use super::round::long_drains::LongDrains;
+use super::round::draining_hosts::DrainingHosts;
 use super::round::pacing::Pacing;
 use super::round::phase::Phase;
 use super::round::unlocks::Unlocks;
@@ -50,7 +50,7 @@ pub struct Dissemination {
     pub(super) streams: Streams,
     pub(super) admission_throttle: AdmissionThrottle,
     pub(super) unlocks: Unlocks,
-    pub(super) long_drains: LongDrains,
+    pub(super) draining_hosts: DrainingHosts,
     /// The next round gets a version above this one, because a sidecar may already have seen this one.
     pub(super) version_floor: u64,
     /// Total size of the tables of all other namespaces, in bytes. It limits how large this namespace's table may get.
@@ -103,7 +103,7 @@ impl Dissemination {
             streams: Streams::default(),
             admission_throttle: AdmissionThrottle::default(),
             unlocks: Unlocks::default(),
-            long_drains: LongDrains::default(),
+            draining_hosts: DrainingHosts::default(),
             version_floor: 0,
             other_tables: 0,
             holds: ledger.hosts.iter().map(hold).collect(),
@@ -182,7 +182,7 @@ impl Dissemination {
         };
         let vacant = self.vacant_since.filter(|_| !self.is_forgotten).map(|since| since + self.settings.forget);
         let unlocks = [self.owed_unlock_deadline(), self.deferred_unlock_deadline()];
-        [hold, next, self.long_drains.first_deadline(), vacant].into_iter().chain(unlocks).flatten().min()
+        [hold, next, self.draining_hosts.first_deadline(), vacant].into_iter().chain(unlocks).flatten().min()
     }
 
     /// Version of the running round, or of the last one.
@@ -228,7 +228,7 @@ impl Dissemination {
 
     /// The app id of each host that has missed the timeout of a phase, and keeps its actors while it drains.
     pub fn draining(&self) -> impl Iterator<Item = &Arc<str>> {
-        self.long_drains.app_ids()
+        self.draining_hosts.app_ids()
     }
 
     /// The hosts that `/placement/state` lists: admitted hosts with actor types, and held hosts, whose sidecar version
@@ -247,7 +247,7 @@ impl Dissemination {
     fn prolong(&mut self, now: Moment, gap: Duration) {
         self.holds.prolong(gap);
         self.unlocks.prolong(gap);
-        self.long_drains.prolong(gap);
+        self.draining_hosts.prolong(gap);
         self.round.prolong(now, gap);
     }
 

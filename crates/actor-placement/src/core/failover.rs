@@ -127,7 +127,7 @@ impl Dissemination {
             let Some(stream) = self.forget(id) else { continue };
             let name = stream.host.name.clone();
             let has_newer_hold = self.holds.get(&name).is_some_and(|hold| !hold.is_answered_by(id, stream.opened));
-            let entry = self.tables.host(&name).or_else(|| self.long_drains.entry(&name));
+            let entry = self.tables.host(&name).or_else(|| self.draining_hosts.entry(&name));
             let entry = entry.filter(|_| !has_newer_hold && self.streams.of_host(&name).is_empty());
             if let Some(entry) = entry.cloned() {
                 let until = now + self.settings.hold_of(stream.host.leased, time);

@@ -7,6 +7,7 @@
 pub mod adaptive_delay;
 pub mod admission_throttle;
 pub mod drain_116;
+pub mod draining_hosts;
 pub mod long_drains;
 pub mod pacing;
 pub mod phase;

@@ -20,74 +20,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::draining_hosts::Drain;
 use crate::core::command::{Command, EndReason};
 use crate::core::dissemination::Dissemination;
+use crate::core::event::Cut;
 use crate::core::moment::Moment;
-use crate::core::sidecar::host::{Entry, SidecarVersion};
+use crate::core::sidecar::host::SidecarVersion;
 use crate::core::sidecar::stream::{Installed, StreamId};
 use crate::core::table::Table;
-use crate::core::times::Times;
-
-/// The actors whose calls a host may still run.
-#[derive(Clone, Debug)]
-struct Drain {
-    /// The host's entry when these calls began.
-    entry: Arc<Entry>,
-    /// The table of that time. `None` if an earlier leader sent it.
-    table: Option<Arc<Table>>,
-}
-
-/// The hosts that have missed the timeout of a phase, and may still be draining.
-#[derive(Clone, Debug, Default)]
-pub(in crate::core) struct LongDrains {
-    of_host: BTreeMap<Arc<str>, Drain>,
-    /// When the limit of each drain ends.
-    deadlines: Times<Arc<str>>,
-    /// Whether a drain has ended since the hosts that are left locked were last examined.
-    has_one_ended: bool,
-}
-
-impl LongDrains {
-    pub fn is_empty(&self) -> bool {
-        self.of_host.is_empty()
-    }
-
-    pub fn contains(&self, host: &Arc<str>) -> bool {
-        self.of_host.contains_key(host)
-    }
-
-    /// The entry that a draining host keeps in the table, whatever it reports meanwhile.
-    pub fn entry(&self, host: &Arc<str>) -> Option<&Entry> {
-        self.of_host.get(host).map(|drain| &*drain.entry)
-    }
-
-    /// The app id of each draining host.
-    pub fn app_ids(&self) -> impl Iterator<Item = &Arc<str>> {
-        self.of_host.values().map(|drain| &drain.entry.id)
-    }
-
-    /// Records that the host runs no calls by an earlier table any more. Returns whether it was draining.
-    pub fn end(&mut self, host: &Arc<str>) -> bool {
-        let was_draining = self.of_host.remove(host).is_some();
-        self.deadlines.remove(host);
-        self.has_one_ended |= was_draining;
-        was_draining
-    }
-
-    /// Returns whether a drain has ended since the last call.
-    pub fn take_ended(&mut self) -> bool {
-        std::mem::take(&mut self.has_one_ended)
-    }
-
-    pub fn first_deadline(&self) -> Option<Moment> {
-        self.deadlines.first()
-    }
-
-    /// Extends all limits by the time for which the process was suspended.
-    pub fn prolong(&mut self, gap: Duration) {
-        self.deadlines.prolong(gap);
-    }
-}
 
 /// The actor types of which draining hosts may still run calls, indexed so that many hosts can be checked against them.
 pub(in crate::core) struct Running<'a> {
@@ -121,7 +61,7 @@ impl Running<'_> {
             Some(Some(tables)) => tables.values().any(|table| !table.lists(host, actor_type)),
         };
         let gains_any = self.machine.tables.host(host).is_some_and(|entry| entry.entities.iter().any(gains));
-        stream.sidecar_version.is_sidecar() && (gains_any || self.machine.long_drains.contains(host))
+        stream.sidecar_version.is_sidecar() && (gains_any || self.machine.draining_hosts.contains(host))
     }
 }
 
@@ -142,7 +82,7 @@ impl Dissemination {
     /// The actors that hosts with a long drain may still run.
     pub(in crate::core) fn running(&self) -> Running<'_> {
         let mut running = Running { machine: self, tables: BTreeMap::new() };
-        self.long_drains.of_host.iter().for_each(|(host, drain)| running.add(host, drain));
+        self.draining_hosts.drains().for_each(|(host, drain)| running.add(host, drain));
         running
     }
 
@@ -162,8 +102,11 @@ impl Dissemination {
         let Some(drain) = self.drain_of(id).filter(|_| !self.settings.drain_limit.is_zero()) else { return false };
         let host = self.streams[&id].host.name.clone();
         out.push(Command::LongDrain { host: host.clone(), app_id: drain.entry.id.clone() });
-        self.long_drains.deadlines.insert(host.clone(), now + self.settings.drain_limit);
-        self.long_drains.of_host.insert(host.clone(), drain);
+        // The host may be silent rather than draining, so a short limit must not move its actors before a hold would.
+        let stream = &self.streams[&id];
+        let hold = self.settings.hold_of(stream.host.leased, self.settings.limits.after(Cut::Silent));
+        let limit = self.settings.drain_limit.max(if stream.notices_silence() { hold } else { Duration::ZERO });
+        self.draining_hosts.begin(host.clone(), drain, now + limit);
         self.recheck(now, &host);
         true
     }
@@ -175,7 +118,7 @@ impl Dissemination {
         };
         stream.installed = Installed::Table(self.tables.current().clone());
         let host = stream.host.name.clone();
-        if self.long_drains.end(&host) {
+        if self.draining_hosts.end(&host) {
             self.recheck(now, &host);
         }
     }
@@ -184,9 +127,9 @@ impl Dissemination {
     /// as draining until its hold ends.
     pub(in crate::core) fn expire_long_drains(&mut self, now: Moment, out: &mut Vec<Command>) {
         let (limit, version) = (self.settings.drain_limit, self.version);
-        for host in self.long_drains.deadlines.expire(now) {
+        for host in self.draining_hosts.expire(now) {
             if let Some(hold) = self.holds.get(&host) {
-                self.long_drains.deadlines.insert(host, hold.until);
+                self.draining_hosts.set_deadline(host, hold.until);
                 continue;
             }
             for id in self.streams.of_host(&host).to_vec() {

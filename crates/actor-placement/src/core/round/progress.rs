@@ -20,7 +20,7 @@ use crate::core::dissemination::Dissemination;
 use crate::core::event::Cut;
 use crate::core::moment::Moment;
 use crate::core::sidecar::host::SidecarVersion;
-use crate::core::sidecar::stream::{BlockedTypes, Installed, Stage, StreamId};
+use crate::core::sidecar::stream::{BlockedTypes, Installed, Stage, Stream, StreamId};
 use crate::core::table::Table;
 use crate::core::table::records::HostChange;
 
@@ -59,7 +59,7 @@ impl Dissemination {
             return;
         }
         let mut due = self.unlocks.expire(now);
-        if self.long_drains.take_ended() {
+        if self.draining_hosts.take_ended() {
             due = self.streams.keys().copied().filter(|id| !self.unlocks.is_deferred(*id)).collect();
             self.record_settled(out);
         }
@@ -237,7 +237,7 @@ impl Dissemination {
                 stream.early_acks -= 1;
             }
             let acknowledges = stream.sidecar_version != SidecarVersion::V116 || (is_lock && !self.unlocks.owes(*id));
-            if !early && acknowledges && !self.long_drains.contains(&stream.host.name) {
+            if !early && acknowledges && !self.draining_hosts.contains(&stream.host.name) {
                 self.round.wait_for(*id, stream.sidecar_version);
             } else if is_lock {
                 stream.lock_acked = self.version;
@@ -271,7 +271,7 @@ impl Dissemination {
             self.send_table(now, table, changed, out);
             return true;
         }
-        let (record_bytes, has_long_drain) = (self.settings.bounds.record_bytes, !self.long_drains.is_empty());
+        let (record_bytes, has_long_drain) = (self.settings.bounds.record_bytes, !self.draining_hosts.is_empty());
         let records = self.tables.propose(now, (self.version, self.protocol), changes, record_bytes, has_long_drain);
         out.extend(records.into_iter().map(Command::Propose));
         false
@@ -357,7 +357,7 @@ impl Dissemination {
     fn record_settled(&self, out: &mut Vec<Command>) {
         // `Settled` for an interim table would be ignored, and on a slow disk it would delay the commit of the next
         // table.
-        if self.tables.is_settled() && self.tables.is_replicated() && self.long_drains.is_empty() {
+        if self.tables.is_settled() && self.tables.is_replicated() && self.draining_hosts.is_empty() {
             out.push(Command::Propose(LedgerRecord::Settled { version: self.tables.version() }));
         }
     }
@@ -417,11 +417,8 @@ impl Dissemination {
             has_new_drain |= late.extract_if(.., |id| self.begin_long_drain(now, *id, out)).count() > 0;
             op_less |= !sidecar_version.is_sidecar();
             let limit = limits.of(phase, sidecar_version);
-            // Only sidecars that notice a silent connection, by pings or a lease, are held. For the others, no hold
-            // would be long enough.
-            let notices = |id: &StreamId| {
-                sidecar_version == SidecarVersion::V119 || self.streams.get(id).is_some_and(|s| s.host.leased)
-            };
+            // For sidecars that do not notice a silent connection, no hold would be long enough.
+            let notices = |id: &StreamId| self.streams.get(id).is_some_and(Stream::notices_silence);
             let held: Vec<_> = late.iter().copied().filter(notices).collect();
             self.hold(now, &held, limits.after(Cut::Silent));
             self.end(now, late, EndReason::DisseminationTimeout { sidecar_version, limit, version }, out);

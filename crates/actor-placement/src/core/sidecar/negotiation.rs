@@ -227,10 +227,27 @@ mod tests {
         let mut namespace = Namespace::with_two_hosts(V119);
         namespace.silent.push(2);
         namespace.open(3, "h3", V119, &["a"]);
-        namespace.wait((limits.lock + notice).saturating_sub(Duration::from_secs(2)));
-        assert_eq!((namespace.ended.len(), namespace.ledger.hosts.keys().last()), (1, Some(&"h2".into())));
-        namespace.wait(Duration::from_secs(2));
+        namespace.wait(limits.lock);
+        namespace.step(Event::Cut { stream: id(2), cut: Cut::Silent });
+        namespace.wait(notice.saturating_sub(Duration::from_millis(1)));
+        assert!(namespace.ledger.hosts.contains_key("h2"));
+        namespace.wait(Duration::from_secs(1));
         assert_eq!(namespace.ledger.hosts.keys().map(|name| &**name).collect::<Vec<_>>(), ["h1", "h3"]);
+    }
+
+    #[test]
+    fn no_drain_limit_moves_the_actors_of_a_silent_host_before_it_must_have_noticed() {
+        for drain_limit in [Duration::ZERO, Duration::from_secs(1)] {
+            let mut namespace = Namespace::with_two_hosts(V119);
+            namespace.machine.settings.drain_limit = drain_limit;
+            namespace.silent.push(2);
+            namespace.open(3, "h3", V119, &["a"]);
+            namespace.wait(Settings::default().limits.lock + Duration::from_secs(11));
+            assert!(namespace.ledger.hosts.contains_key("h2"), "{drain_limit:?}");
+            namespace.wait(Duration::from_secs(2));
+            assert_eq!(namespace.ledger.hosts.keys().map(|name| &**name).collect::<Vec<_>>(), ["h1", "h3"]);
+            assert_eq!(namespace.ended.len(), 1);
+        }
     }
 
     /// A replica of an earlier release must read them, and this one those of earlier releases.

@@ -92,4 +92,9 @@ impl Stream {
             early_acks: 0,
         }
     }
+
+    /// Whether the sidecar notices a silent connection, by pings or by a lease, and then stops its actors.
+    pub fn notices_silence(&self) -> bool {
+        self.sidecar_version == SidecarVersion::V119 || self.host.leased
+    }
 }

@@ -23,7 +23,7 @@ impl Dissemination {
         if self.enter(now, id, &stream, out) {
             // A sidecar opens a new stream only after all its actor calls have ended.
             self.holds.remove(&stream.host.name);
-            self.long_drains.end(&stream.host.name);
+            self.draining_hosts.end(&stream.host.name);
             self.insert(now, id, stream);
         }
     }
@@ -131,7 +131,7 @@ impl Dissemination {
     /// its hold. Queued streams count only if `with_queued` is true. During a long drain, the host keeps the entry by
     /// which it began its calls.
     pub(in crate::core) fn desired(&self, name: &Arc<str>, with_queued: bool) -> Option<Entry> {
-        if let Some(entry) = self.long_drains.entry(name) {
+        if let Some(entry) = self.draining_hosts.entry(name) {
             return Some(entry.clone());
         }
         let ids = self.streams.of_host(name).iter().rev();
@@ -150,7 +150,7 @@ impl Dissemination {
     /// gone, so is its long drain.
     pub(in crate::core) fn recheck(&mut self, now: Moment, name: &Arc<str>) {
         if self.streams.of_host(name).is_empty() && !self.holds.contains_key(name) {
-            self.long_drains.end(name);
+            self.draining_hosts.end(name);
         }
         let desired = self.desired(name, true);
         let current = self.tables.host(name);
