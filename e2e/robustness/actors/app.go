@@ -26,10 +26,12 @@ type work struct {
 	Data struct {
 		// The length of this turn, and that of the turn of a timer that it starts.
 		For, Timer time.Duration
+		// The end of this turn, in place of its length.
+		Until time.Time
 	} `json:"data"`
 }
 
-// onceFor returns the body of a call, or the definition of a reminder or timer that is due once, with a turn of this length.
+// onceFor returns the body of a call, or the definition of a reminder that is due once, with a turn of this length.
 func onceFor(length time.Duration) string {
 	return fmt.Sprintf(`{"dueTime": "0s", "data": {"For": %d}}`, length)
 }
@@ -74,9 +76,13 @@ func (a *app) turn(what string, handle func(*http.Request, Actor, work) error) h
 		// A deactivation has no body.
 		_ = json.Unmarshal(body, &asked)
 		actor := Actor{a.host.App, r.PathValue("id")}
-		end := a.host.journal.begin(actor, a.host.Name, what)
+		turn := Turn{Actor: actor, Host: a.host.Name, What: what, IsLocal: r.Header.Get(askedHost) == a.host.Name}
+		began, end := time.Now(), a.host.journal.begin(turn)
 		err := handle(r, actor, asked)
 		end(r.Context().Err() != nil)
+		if a.host.Release == "1.16" && turn.escapesLockOf116() && time.Since(began) > blocks116 {
+			a.host.restart()
+		}
 		if err != nil {
 			http.Error(w, err.Error(), http.StatusInternalServerError)
 		}
@@ -91,11 +97,13 @@ func (a *app) work(r *http.Request, actor Actor, asked work) error {
 		}
 	}
 	if asked.Data.Timer > 0 {
-		if err := a.host.ask(r.Context(), "POST", actor.path("timers/long"), onceFor(asked.Data.Timer)); err != nil {
+		// A sidecar may run the timers of all its actors one after the other, so their lengths must not add up.
+		long := fmt.Sprintf(`{"dueTime": "0s", "data": {"Until": %q}}`, time.Now().Add(asked.Data.Timer).Format(time.RFC3339Nano))
+		if err := a.host.ask(r.Context(), "POST", actor.path("timers/long"), long); err != nil {
 			return err
 		}
 	}
-	sleep(r.Context(), max(asked.Data.For, shortTurn))
+	sleep(r.Context(), max(asked.Data.For, time.Until(asked.Data.Until), shortTurn))
 	return a.host.ask(r.Context(), "POST", actor.path("state"), `[{"operation": "upsert", "request": {"key": "k", "value": 1}}]`)
 }
 

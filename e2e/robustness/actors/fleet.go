@@ -119,9 +119,12 @@ func (f *Fleet) BeginLoad() error {
 	for _, actor := range allActors() {
 		go func() {
 			time.Sleep(rand.N(callInterval))
-			for range time.Tick(callInterval) {
+			// A sidecar makes no calls while it drains, so every other call comes from the actor's own app.
+			callers, ticks := []func(*host) bool{actor.isCallableFrom, actor.isHostedBy}, time.Tick(callInterval)
+			for count := 0; ; count++ {
+				<-ticks
 				// The history shows which calls have succeeded.
-				go func() { _ = f.ask(actor.isCallableFrom, callLimit, actor.path("method/work"), "{}") }()
+				go func() { _ = f.ask(callers[count%2], callLimit, actor.path("method/work"), "{}") }()
 			}
 		}()
 	}
@@ -159,9 +162,19 @@ func (f *Fleet) History() History { return f.journal.read() }
 // Disturb records a change of a host, or a fault of a replica if the host is empty. Actors may wait for this long from
 // now on, and in addition as long as for any change.
 func (f *Fleet) Disturb(kind plan.Kind, host string, length time.Duration) {
+	f.journal.disturb(kind, host, length)
+	if host != "" {
+		return
+	}
+	// The hosts of a lost replica that do not come back leave the table in a later round.
+	holds := []time.Duration{hold}
+	if f.plan.HasLease {
+		holds = append(holds, leasedHold)
+	}
 	f.journal.update(func(h *History) {
-		h.Events = append(h.Events, Event{time.Now(), kind, host})
-		h.Disturbances = append(h.Disturbances, Disturbance{time.Now(), length + h.ChangeAllowance, host == ""})
+		for _, held := range holds {
+			h.Disturbances = append(h.Disturbances, Disturbance{time.Now().Add(held), streamsGoneAfter + h.ChangeAllowance, false})
+		}
 	})
 }
 

@@ -28,6 +28,8 @@ const (
 	// Kubernetes' default for terminationGracePeriodSeconds.
 	gracePeriod  = 30 * time.Second
 	restartDelay = 2 * time.Second
+	// The header that tells the app of a call which host's sidecar was asked.
+	askedHost = "Asked-Host"
 )
 
 // Its own transport ignores the proxies of the environment.
@@ -144,11 +146,18 @@ func (h *host) crash(down time.Duration) {
 	h.signal(syscall.SIGKILL)
 }
 
+// restart does what the manual tells a person to do with a sidecar that may be blocked for good.
+func (h *host) restart() {
+	h.journal.disturb(plan.Crash, h.Name, restartDelay)
+	h.crash(0)
+}
+
 // ask sends a request to the sidecar's HTTP API, and fails unless it is accepted.
 func (h *host) ask(ctx context.Context, method, path, body string) error {
 	request, err := http.NewRequestWithContext(ctx, method, "http://"+h.node.IP()+":3500/v1.0/"+path, strings.NewReader(body))
 	bed.Must(err)
 	request.Header.Set("Content-Type", "application/json")
+	request.Header.Set(askedHost, h.Name)
 	response, err := web.Do(request)
 	if err != nil {
 		return err

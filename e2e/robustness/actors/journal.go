@@ -28,11 +28,16 @@ type Turn struct {
 	Start, End time.Time
 	// Whether daprd closed the request before the app had answered. The turn ends at that time.
 	IsCancelled bool
+	// Whether it is a call that was sent to the sidecar of this host, and not forwarded by another.
+	IsLocal bool
 }
 
 func (t Turn) String() string {
 	const clock = "15:04:05.000"
 	text := fmt.Sprintf("%s on %s from %s to %s", t.What, t.Host, t.Start.UTC().Format(clock), t.End.UTC().Format(clock))
+	if t.IsLocal {
+		text += ", local"
+	}
 	if t.IsCancelled {
 		text += ", cancelled"
 	}
@@ -62,10 +67,10 @@ type Event struct {
 // History is everything that the judge needs to know of a trial.
 type History struct {
 	Start, End time.Time
-	// These are in the order of their starts.
+	// These two are in the order of their starts.
 	Turns        []Turn
-	Disturbances []Disturbance
 	Events       []Event
+	Disturbances []Disturbance
 	// The minor release of each host's sidecar.
 	Releases map[string]string
 	// How long the manual lets actors wait for any change of these hosts.
@@ -87,25 +92,34 @@ func (j *journal) update(change func(*History)) {
 }
 
 // begin records the start of a turn. The returned function records its end.
-func (j *journal) begin(actor Actor, host, what string) (end func(isCancelled bool)) {
+func (j *journal) begin(turn Turn) (end func(isCancelled bool)) {
 	var index int
 	j.update(func(h *History) {
 		index = len(h.Turns)
-		h.Turns = append(h.Turns, Turn{Actor: actor, Host: host, What: what, Start: time.Now()})
+		turn.Start = time.Now()
+		h.Turns = append(h.Turns, turn)
 	})
 	return func(isCancelled bool) {
 		j.update(func(h *History) {
 			h.Turns[index].End, h.Turns[index].IsCancelled = time.Now(), isCancelled
-			fmt.Fprintln(j.file, actor, h.Turns[index])
+			fmt.Fprintln(j.file, turn.Actor, h.Turns[index])
 		})
 	}
+}
+
+// disturb records an event after which actors may wait for this long, and in addition as long as for any change.
+func (j *journal) disturb(kind plan.Kind, host string, length time.Duration) {
+	j.update(func(h *History) {
+		h.Events = append(h.Events, Event{time.Now(), kind, host})
+		h.Disturbances = append(h.Disturbances, Disturbance{time.Now(), length + h.ChangeAllowance, host == ""})
+	})
 }
 
 // read returns the history until now. Turns that still run end now.
 func (j *journal) read() (copied History) {
 	j.update(func(h *History) {
 		copied = History{
-			h.Start, time.Now(), slices.Clone(h.Turns), slices.Clone(h.Disturbances), slices.Clone(h.Events),
+			h.Start, time.Now(), slices.Clone(h.Turns), slices.Clone(h.Events), slices.Clone(h.Disturbances),
 			maps.Clone(h.Releases), h.ChangeAllowance,
 		}
 	})

@@ -14,7 +14,7 @@ func at(seconds float64) time.Time {
 }
 
 func turn(host string, start, end float64, isCancelled bool) Turn {
-	return Turn{Actor{plan.Reports, "0"}, host, call, at(start), at(end), isCancelled}
+	return Turn{Actor{plan.Reports, "0"}, host, call, at(start), at(end), isCancelled, false}
 }
 
 func TestTurnsOverlapOnlyOnDifferentHostsAndUntilDaprdCancelsOne(t *testing.T) {
@@ -47,7 +47,7 @@ func TestOnlyADisturbanceOfThatTimeAndNamespaceExcusesAWait(t *testing.T) {
 	history := History{Start: at(0), End: at(40)}
 	for second := 0.0; second < 40; second++ {
 		for _, actor := range allActors() {
-			history.Turns = append(history.Turns, Turn{actor, "a", call, at(second), at(second), second > 20 && second < 30})
+			history.Turns = append(history.Turns, Turn{actor, "a", call, at(second), at(second), second > 20 && second < 30, false})
 		}
 	}
 	all := []string{"slow actors wait", "long wait", "another namespace waits"}
@@ -75,6 +75,8 @@ func TestOnlyADisturbanceOfThatTimeAndNamespaceExcusesAWait(t *testing.T) {
 func TestAnOverlapPassesOnlyIfTheEventsShowAListedCase(t *testing.T) {
 	slowDeactivation := turn("a", 10, 200, false)
 	slowDeactivation.What = deactivation
+	local, join := turn("a", 10, 200, false), Event{at(16), plan.Join, "c"}
+	local.IsLocal = true
 	kill, stop := Event{at(15), plan.Kill, ""}, Event{at(9), plan.Leave, "a"}
 	for name, c := range map[string]struct {
 		first    Turn
@@ -90,6 +92,11 @@ func TestAnOverlapPassesOnlyIfTheEventsShowAListedCase(t *testing.T) {
 		"a deactivation":                {slowDeactivation, 20, nil, "1.18", false},
 		"a deactivation by 1.16":        {slowDeactivation, 20, nil, "1.16", true},
 		"a call of 1.16":                {turn("a", 10, 200, false), 20, nil, "1.16", false},
+		"a local call":                  {local, 20, nil, "1.18", false},
+		"a local call of 1.16":          {local, 20, nil, "1.16", true},
+		"1.16 after one change":         {turn("a", 10, 200, false), 20, []Event{join}, "1.16", false},
+		"1.16 after two changes":        {turn("a", 10, 200, false), 20, []Event{join, join}, "1.16", true},
+		"1.18 after two changes":        {turn("a", 10, 200, false), 20, []Event{join, join}, "1.18", false},
 		"a deactivation after SIGTERM":  {slowDeactivation, 20, []Event{stop}, "1.18", true},
 		"another host stops":            {slowDeactivation, 20, []Event{{at(9), plan.Leave, "c"}}, "1.18", false},
 		"a type is given up":            {turn("a", 10, 200, false), 20, []Event{{at(12), plan.Unhealthy, "a"}}, "1.18", false},

@@ -13,9 +13,28 @@ const (
 	drainLimit = 60 * time.Second
 	// A round waits this long for the acknowledgement of a table, before that limit begins.
 	disseminateTimeout = 8 * time.Second
-	// For this long, placement keeps the hosts of a lost replica.
-	hold = 30 * time.Second
+	// For this long, placement keeps the hosts of a lost replica, without and with the lease.
+	hold, leasedHold = 30 * time.Second, 60 * time.Second
+	// A hold begins up to this long after the loss.
+	streamsGoneAfter = 6 * time.Second
+	// daprd 1.16 stays blocked if it needs 15 s for a table. Three turns of this length in a row can take that long.
+	blocks116 = 5 * time.Second
+	// After several changes or the loss of a replica, daprd 1.16 can be behind with its tables for this long.
+	backlog116 = 10 * time.Second
 )
+
+// escapesLockOf116 returns whether daprd 1.16 would run the turn while it is locked, and would not cancel it.
+func (t Turn) escapesLockOf116() bool { return t.What == deactivation || t.IsLocal }
+
+// changes returns how many events of hosts and replicas began within this time.
+func (h History) changes(from, until time.Time) (count int) {
+	for _, e := range h.Events {
+		if !e.At.Before(from) && e.At.Before(until) {
+			count++
+		}
+	}
+	return count
+}
 
 // happened returns whether one of these events began on the host within this time. Replicas have the empty name.
 func (h History) happened(host string, from, until time.Time, kinds ...plan.Kind) bool {
@@ -35,14 +54,18 @@ func (h History) ListedCase(o Overlap) string {
 		}
 	}
 	lostReplica := func(from, until time.Time) bool { return h.happened("", from, until, plan.Stop, plan.Kill) }
+	isOf116 := func(t Turn) bool { return h.Releases[t.Host] == "1.16" }
+	either := func(fits func(Turn) bool) bool { return fits(o.First) || fits(o.Second) }
 	switch {
 	case moved.Sub(drainBegan) > drainLimit:
 		return "a drain beyond the limit"
 	case lostReplica(drainBegan.Add(-time.Second), moved.Add(-hold)):
 		return "a drain beyond the hold"
-	case old.What == deactivation && h.Releases[old.Host] == "1.16":
-		return "a deactivation by daprd 1.16"
-	case old.What == deactivation && h.happened(old.Host, h.Start, moved, plan.Leave):
+	case either(func(t Turn) bool { return isOf116(t) && t.escapesLockOf116() }):
+		return "a turn that daprd 1.16 does not lock"
+	case isOf116(old) && o.Length < backlog116 && (h.changes(moved.Add(-backlog116), moved) > 1 || lostReplica(moved.Add(-backlog116), moved)):
+		return "a table for which daprd 1.16 was late"
+	case either(func(t Turn) bool { return t.What == deactivation && h.happened(t.Host, h.Start, moved, plan.Leave) }):
 		return "a deactivation by a sidecar that stops"
 	case lostReplica(drainBegan, moved) && h.happened(old.Host, drainBegan.Add(-3*time.Second), moved, plan.Unhealthy):
 		return "a type that was given up while a replica was lost"
