@@ -205,6 +205,7 @@ fn one_value_limits_drains_wherever_actors_are_placed() {
     assert_eq!(limit(value, PLACEMENT).unwrap(), "--disseminate-drain-limit=2m");
     assert_eq!(limit("global.actors.drainLimit=0", PLACEMENT).unwrap(), "--disseminate-drain-limit=0");
     assert_eq!(limit(&format!("{value},{in_scheduler}"), SCHEDULER).unwrap(), "--placement-disseminate-drain-limit=2m");
+    assert!(refusal(&["--set", "global.actors.drainLimit=90"]).contains("drainLimit"), "it has no unit");
 }
 
 #[test]
