@@ -109,6 +109,11 @@ func (a *app) work(r *http.Request, actor Actor, asked work) error {
 
 func (a *app) deactivate(r *http.Request, actor Actor, _ work) error {
 	a.active.Delete(actor.ID)
-	sleep(r.Context(), time.Until(time.Unix(0, a.deactivatesAt.Load())))
+	sleep(r.Context(), a.deactivationDelay())
 	return nil
+}
+
+// deactivationDelay returns how long a deactivation that begins now takes. It is negative while they are quick.
+func (a *app) deactivationDelay() time.Duration {
+	return time.Until(time.Unix(0, a.deactivatesAt.Load()))
 }

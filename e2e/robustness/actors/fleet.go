@@ -119,8 +119,9 @@ func (f *Fleet) BeginLoad() error {
 	for _, actor := range allActors() {
 		go func() {
 			time.Sleep(rand.N(callInterval))
-			// A sidecar makes no calls while it drains, so every other call comes from the actor's own app.
-			callers, ticks := []func(*host) bool{actor.isCallableFrom, actor.isHostedBy}, time.Tick(callInterval)
+			// A sidecar makes no calls while it drains, so every other call comes from a prompt host of the actor's own app.
+			isPrompt := func(h *host) bool { return actor.isHostedBy(h) && h.app.deactivationDelay() <= 0 }
+			callers, ticks := []func(*host) bool{actor.isCallableFrom, isPrompt}, time.Tick(callInterval)
 			for count := 0; ; count++ {
 				<-ticks
 				// The history shows which calls have succeeded.

@@ -1,6 +1,7 @@
 package actors
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -45,7 +46,13 @@ func (h History) happened(host string, from, until time.Time, kinds ...plan.Kind
 
 // ListedCase returns the case of docs/limits.md#actors that the recorded events show for an overlap, or nothing.
 func (h History) ListedCase(o Overlap) string {
-	old, moved := o.First, o.Second.Start
+	// The turn of the former owner can be the later one, for example a deactivation after a hang.
+	return cmp.Or(h.excuse(o.First, o), h.excuse(o.Second, o))
+}
+
+// excuse returns the listed case in which this turn of the overlap may run although its host does not own the actor.
+func (h History) excuse(old Turn, o Overlap) string {
+	moved := o.Second.Start
 	// A deactivation may have waited for the calls of its host, so a drain can have begun before it.
 	drainBegan := old.Start
 	for _, turn := range slices.Backward(h.Turns) {
@@ -54,18 +61,17 @@ func (h History) ListedCase(o Overlap) string {
 		}
 	}
 	lostReplica := func(from, until time.Time) bool { return h.happened("", from, until, plan.Stop, plan.Kill) }
-	isOf116 := func(t Turn) bool { return h.Releases[t.Host] == "1.16" }
-	either := func(fits func(Turn) bool) bool { return fits(o.First) || fits(o.Second) }
+	is116 := h.Releases[old.Host] == "1.16"
 	switch {
 	case moved.Sub(drainBegan) > drainLimit:
 		return "a drain beyond the limit"
 	case lostReplica(drainBegan.Add(-time.Second), moved.Add(-hold)):
 		return "a drain beyond the hold"
-	case either(func(t Turn) bool { return isOf116(t) && t.escapesLockOf116() }):
+	case is116 && old.escapesLockOf116():
 		return "a turn that daprd 1.16 does not lock"
-	case isOf116(old) && o.Length < backlog116 && (h.changes(moved.Add(-backlog116), moved) > 1 || lostReplica(moved.Add(-backlog116), moved)):
+	case is116 && old == o.First && o.Length < backlog116 && (h.changes(moved.Add(-backlog116), moved) > 1 || lostReplica(moved.Add(-backlog116), moved)):
 		return "a table for which daprd 1.16 was late"
-	case either(func(t Turn) bool { return t.What == deactivation && h.happened(t.Host, h.Start, moved, plan.Leave) }):
+	case old.What == deactivation && h.happened(old.Host, h.Start, moved, plan.Leave):
 		return "a deactivation by a sidecar that stops"
 	case lostReplica(drainBegan, moved) && h.happened(old.Host, drainBegan.Add(-3*time.Second), moved, plan.Unhealthy):
 		return "a type that was given up while a replica was lost"
