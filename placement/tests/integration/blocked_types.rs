@@ -11,15 +11,18 @@ const V118: (SidecarVersion, u32) = (SidecarVersion::V118, 20);
 
 #[test]
 fn a_new_1_18_stream_gets_the_types_before_its_first_table_and_is_unlocked_after_both() {
-    let mut namespace = Namespace::new();
-    namespace.open(1, &["a"], V118);
-    assert_eq!(namespace.sent(1), ["lock"]);
-    namespace.ack(1, Operation::Lock);
-    assert_eq!(namespace.sent(1), ["types", "update"]);
-    namespace.ack(1, Operation::Update);
-    assert_eq!(namespace.sent(1), [""; 0], "the sidecar acknowledged the types, not the table");
-    namespace.ack(1, Operation::Update);
-    assert_eq!(namespace.sent(1), ["unlock"]);
+    // Without mTLS, 1.18 counts as 1.17.
+    for who in [V118, (SidecarVersion::V117, 20)] {
+        let mut namespace = Namespace::new();
+        namespace.open(1, &["a"], who);
+        assert_eq!(namespace.sent(1), ["lock"]);
+        namespace.ack(1, Operation::Lock);
+        assert_eq!(namespace.sent(1), ["types", "update"]);
+        namespace.ack(1, Operation::Update);
+        assert_eq!(namespace.sent(1), [""; 0], "the sidecar acknowledged the types, not the table");
+        namespace.ack(1, Operation::Update);
+        assert_eq!(namespace.sent(1), ["unlock"]);
+    }
 }
 
 #[test]
@@ -46,12 +49,8 @@ fn a_1_18_stream_that_needs_no_round_gets_the_types_too() {
 
 #[test]
 fn no_other_client_gets_an_update_without_hosts() {
-    let others = [
-        (SidecarVersion::V117, 20),
-        (SidecarVersion::V116, 20),
-        (SidecarVersion::OpLess, 0),
-        (SidecarVersion::V118, 0),
-    ];
+    let others =
+        [(SidecarVersion::V117, 0), (SidecarVersion::V116, 20), (SidecarVersion::OpLess, 0), (SidecarVersion::V118, 0)];
     for who in others {
         let mut namespace = Namespace::new();
         namespace.open(1, &["a"], who);

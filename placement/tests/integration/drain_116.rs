@@ -124,7 +124,7 @@ fn the_unlock_is_deferred_for_a_host_whose_stream_ended_before_the_table_was_sen
     namespace.wait(DRAIN - 100);
     assert_eq!(namespace.sent(3), NOTHING);
     namespace.wait(200);
-    assert_eq!(namespace.sent(3), ["lock", "update", "unlock"]);
+    assert_eq!(namespace.sent(3), ["lock", "types", "update", "unlock"]);
 }
 
 #[test]
@@ -133,7 +133,8 @@ fn the_unlock_of_a_1_17_host_is_deferred_too() {
     assert_eq!(namespace.sent(2), ["lock"]);
     namespace.ack(2, Operation::Lock);
     namespace.ack(2, Operation::Update);
-    assert_eq!((namespace.sent(1), namespace.sent(2)), (vec!["lock", "update", "unlock"], vec!["update"]));
+    namespace.ack(2, Operation::Update);
+    assert_eq!((namespace.sent(1), namespace.sent(2)), (vec!["lock", "update", "unlock"], vec!["types", "update"]));
     namespace.wait(DRAIN + 100);
     assert_eq!(namespace.sent(2), ["unlock"]);
 }

@@ -171,6 +171,16 @@ fn a_1_16_sidecar_that_would_unlock_itself_during_the_drain_loses_its_stream() {
 }
 
 #[test]
+fn a_drain_is_over_when_a_replica_announces_a_new_stream_of_its_host() {
+    let mut namespace = during_a_drain(Settings::default());
+    namespace.settle(&[QUICK, OTHER, NEW]);
+    let (now, host) = (Moment::at(namespace.now), host(SLOW, &["report"], 20));
+    assert_eq!(namespace.machine.draining().count(), 1);
+    namespace.step(Event::Resumed { streams: vec![StreamState::new(id(9), host, SidecarVersion::V118, now)] });
+    assert_eq!(namespace.machine.draining().count(), 0);
+}
+
+#[test]
 fn the_next_leader_waits_for_the_drain_too() {
     let mut namespace = during_a_drain(Settings::default());
     namespace.settle(&[QUICK, OTHER, NEW]);

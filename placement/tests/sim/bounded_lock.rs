@@ -7,6 +7,8 @@
 
 use std::time::Duration;
 
+use actor_placement::core::SidecarVersion;
+
 use super::world::{Cluster, Pod, Seen};
 use super::{Chaos, Fault, Invariant, catches, holds, holds_for};
 
@@ -18,11 +20,13 @@ pub struct BoundedLock;
 impl Invariant for BoundedLock {
     fn check(&mut self, cluster: &Cluster, _: &Seen) -> Result<(), String> {
         let is_overdue = |since: &Duration| cluster.last_trouble().max(*since) + BOUND < cluster.now();
-        // A round cannot unlock sidecars that are frozen.
-        for pod in cluster.pods.iter().filter(|pod| !pod.sidecar.was_frozen) {
+        // A round cannot unlock sidecars that are frozen, or whose acknowledgements wait behind their own flood.
+        for pod in cluster.pods.iter().filter(|pod| !pod.sidecar.was_frozen && !pod.was_greedy) {
             let sidecar = &pod.sidecar;
             let since = sidecar.locked_since.map(|since| since.max(sidecar.newest_round.1));
-            let since = since.filter(is_overdue).map(|since| since.max(last_drain_beside(cluster, pod)));
+            let since = since
+                .filter(is_overdue)
+                .map(|since| since.max(last_drain_beside(cluster, pod)).max(last_hold_before_joining(cluster, pod)));
             if let Some(since) = since.filter(is_overdue) {
                 return Err(format!("{} is locked since {since:?}", sidecar.name));
             }
@@ -36,6 +40,13 @@ fn last_drain_beside(cluster: &Cluster, pod: &Pod) -> Duration {
     let neighbours = cluster.pods.iter().filter(|other| other.namespace == pod.namespace).map(|other| &other.sidecar);
     let awaited = neighbours.filter(|other| other.shares_types_with(&pod.sidecar));
     awaited.map(|other| other.drained_at).max().unwrap_or_default()
+}
+
+/// For a 1.19 sidecar that has joined no round yet, when the hold of the last silent 1.19 host of its namespace began.
+fn last_hold_before_joining(cluster: &Cluster, pod: &Pod) -> Duration {
+    let is_joining = pod.sidecar.version == SidecarVersion::V119 && pod.sidecar.newest_round.0 == 0;
+    let awaited = cluster.pods.iter().filter(|other| is_joining && other.namespace == pod.namespace);
+    awaited.map(|other| other.silence_noticed_at).max().unwrap_or_default()
 }
 
 #[test]

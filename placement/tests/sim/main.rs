@@ -179,6 +179,12 @@ fn line(at: Duration, what: &impl Debug) -> String {
     format!("{:>9.3} {what:?}", at.as_secs_f64())
 }
 
+fn print(history: Vec<Noted>) {
+    for (at, what) in history {
+        println!("{}", line(at, &what));
+    }
+}
+
 fn play(seed: u64, fault: Fault, chaos: Chaos) -> (Violations, Vec<Noted>) {
     raft::seed_thread(seed);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
@@ -218,9 +224,7 @@ fn holds(name: &str) {
     let healthy = HEALTHY.get_or_init(|| {
         if let Some(seed) = replayed() {
             let (violations, history) = play_healthy(seed);
-            for (at, what) in history {
-                println!("{}", line(at, &what));
-            }
+            print(history);
             return violations;
         }
         survey("cluster", wanted(FEW_SEEDS, ALL_SEEDS), |seed| play_healthy(seed).0)
@@ -236,12 +240,18 @@ fn holds_for(name: &str, seeds: &[u64]) {
     }
 }
 
+/// These invariants hold under one kind of faults. A replay prints its history only if it breaks one of them.
 fn hold_under(chaos: Chaos, names: &[&str], seeds: u64) {
-    if replayed().is_none() {
-        let mut found = explore(0..few_or_all(2, seeds), |seed| play(seed, Fault::None, chaos).0, |_| false);
-        found.retain(|name, _| names.contains(name) || *name == PANIC);
-        assert_eq!(found, Violations::new());
-    }
+    let play = |seed| {
+        let (mut violations, history) = play(seed, Fault::None, chaos);
+        violations.retain(|name, _| names.contains(name) || *name == PANIC);
+        if replayed().is_some() && !violations.is_empty() {
+            print(history);
+        }
+        violations
+    };
+    let seeds = replayed().map_or(0..few_or_all(2, seeds), |seed| seed..seed + 1);
+    assert_eq!(explore(seeds, play, |_| false), Violations::new());
 }
 
 /// The invariant must notice this fault within the seeds.

@@ -77,7 +77,7 @@ fn a_rollout_of_five_hundred_replicas_takes_at_most_sixty_rounds() {
                 Command::Propose(LedgerRecord::Table { version, .. }) => {
                     queue.push(now + COMMIT, Event::Committed { version });
                 }
-                Command::Propose(_) | Command::LongDrain { .. } => {}
+                Command::Propose(_) | Command::LongDrain { .. } | Command::DrainOverdue { .. } => {}
                 Command::End { reason, .. } => panic!("{reason:?} at {now:?}"),
                 Command::Finished(_) => rounds += u64::from(now >= BEGIN),
             }

@@ -199,7 +199,10 @@ impl Sidecar {
         let (after, operation) = match order {
             Order::Lock(version) => {
                 self.lock(now, *version);
-                (ms(1) + if self.version == SidecarVersion::V117 { drain } else { Duration::ZERO }, Operation::Lock)
+                // 1.17 begins no turns while it is locked, so a further LOCK has nothing to wait for.
+                let is_v117 = self.version == SidecarVersion::V117;
+                self.has_run &= !is_v117;
+                (ms(1) + if is_v117 { drain } else { Duration::ZERO }, Operation::Lock)
             }
             Order::Types(table) => {
                 self.update_types(table);
@@ -253,7 +256,7 @@ impl Sidecar {
         let Merged { operation, round, table, blocked, is_locked, violation } = merged.clone();
         let drain = if self.has_run && operation == Operation::Update { self.drain } else { Duration::ZERO };
         if let Some(table) = table.filter(|_| operation == Operation::Update) {
-            self.given_up.clear();
+            self.given_up.retain(|actor_type| !self.types.contains(actor_type));
             self.installed = Some(Installed::new(&self.name, &table, Protocol::Rendezvous));
             self.table = Some(table);
         }
@@ -297,12 +300,13 @@ impl Sidecar {
 
     /// An UPDATE with actor types but without hosts.
     fn update_types(&mut self, table: &Arc<Table>) {
-        if self.version != SidecarVersion::V118 {
-            self.violation = Some(format!("{} got an UPDATE without hosts", self.name));
-        }
         self.check_update(table);
         let types = table.hosts.values().flat_map(|entry| entry.entities.iter().cloned());
-        self.learn(types.map(|t| (t, BTreeSet::new())).collect());
+        match self.version {
+            SidecarVersion::V117 => {}
+            SidecarVersion::V118 => self.learn(types.map(|t| (t, BTreeSet::new())).collect()),
+            _ => self.violation = Some(format!("{} got an UPDATE without hosts", self.name)),
+        }
         self.table = None;
     }
 
@@ -339,7 +343,7 @@ impl Sidecar {
             }
             self.learn(types);
         }
-        self.given_up.clear();
+        self.given_up.retain(|actor_type| !self.types.contains(actor_type));
         self.installed = Some(Installed::new(&self.name, table, Protocol::Ring));
         self.table = Some(table.clone());
     }
@@ -386,7 +390,8 @@ impl Sidecar {
 
     /// The replica is gone: running turns may end, and no new ones start.
     pub fn lose_replica(&mut self, now: Duration) {
-        let stopped = self.locked_since.is_some() && self.version < SidecarVersion::V118;
+        // No turn has begun while the sidecar waited for long calls.
+        let stopped = (self.locked_since.is_some() && self.version < SidecarVersion::V118) || now <= self.drains_until;
         let (since, until, blocked) = (now, now + self.drain, self.blocked.clone());
         let installed = self.installed.clone().filter(|_| self.table.is_some() && !stopped);
         let draining = installed.map(|installed| Draining { since, until, installed, blocked });

@@ -160,6 +160,8 @@ pub struct Pod {
     pub left: Option<Duration>,
     /// It has sent more messages than placement reads at once, so later ones may wait.
     pub was_greedy: bool,
+    /// When a replica last noticed that its 1.19 sidecar had vanished. Placement then holds the host.
+    pub silence_noticed_at: Duration,
     /// Its stream was renewed.
     pub is_leased: bool,
     /// It is of 1.19, and has the `version` of the protocol that it uses now.
@@ -320,6 +322,7 @@ impl Cluster {
             has_two_streams: false,
             left: None,
             was_greedy: false,
+            silence_noticed_at: Duration::ZERO,
             is_leased: false,
             knows_both,
             streams: 0,

@@ -164,4 +164,9 @@ pub enum Command {
         host: Arc<str>,
         app_id: Arc<str>,
     },
+    /// Report that this host loses its actors, because it has drained for longer than the limit.
+    DrainOverdue {
+        host: Arc<str>,
+        app_id: Arc<str>,
+    },
 }

@@ -106,6 +106,10 @@ impl Dissemination {
         if concerns_hold {
             self.holds.remove(&stream.host.name);
         }
+        if state.table.is_none() && !self.holds.contains_key(&stream.host.name) {
+            // The stream is new, and a sidecar opens one only after all its actor calls have ended.
+            self.draining_hosts.end(&stream.host.name);
+        }
         self.insert(now, id, stream);
         if is_stale {
             self.streams.mark_stale(id);

@@ -159,6 +159,7 @@ impl Coordinator {
             Command::Propose(record) => self.propose(namespace.clone(), record),
             Command::Finished(round) => self.report_finished(namespace, &round),
             Command::LongDrain { host, app_id } => self.report_long_drain(namespace, &host, &app_id),
+            Command::DrainOverdue { host, app_id } => self.report_overdue_drain(namespace, &host, &app_id),
         }
         Vec::new()
     }
@@ -254,6 +255,17 @@ impl Coordinator {
                 %namespace, app_id, host, ?limit, left_out,
                 "a host has not finished its actor calls in time, so the hosts that gain its actors wait for it: \
                  a shorter drainOngoingCallTimeout of the app, or quicker deactivations, avoid that"
+            );
+        }
+    }
+
+    fn report_overdue_drain(&mut self, namespace: &Arc<str>, host: &str, app_id: &str) {
+        if let Some(left_out) = self.context.log_limiter.next(namespace.clone()) {
+            let limit = self.context.options.settings.drain_limit;
+            tracing::warn!(
+                %namespace, app_id, host, ?limit, left_out,
+                "a host has not given up its actors within the limit, so they move and may run twice: \
+                 find out what its app waits for, or raise global.actors.drainLimit"
             );
         }
     }

@@ -117,7 +117,7 @@ impl Leader {
         let stream = StreamId { replica: node_id("p0"), seq: 1 };
         let namespace: Arc<str> = "ns".into();
         let hub = self.hub.of_namespace(namespace.clone());
-        let (host, sidecar_version) = (host(1), SidecarVersion::V117);
+        let (host, sidecar_version) = (with_single_updates(1), SidecarVersion::V117);
         hub.send(Input::Opened { stream, namespace, host, sidecar_version, outbox }).await;
         (stream, hub, orders)
     }
@@ -240,10 +240,19 @@ fn host(seq: u64) -> Host {
     Host { id: name.clone(), name, port: 0, api_level: 20, leased: false, entities: vec!["a".into()] }
 }
 
+/// A host without an API level, which gets no extra UPDATE before its first table.
+fn with_single_updates(seq: u64) -> Host {
+    Host { api_level: 0, ..host(seq) }
+}
+
 /// A new stream of a 1.17 sidecar.
 fn stream(namespace: &str, seq: u64) -> Stream {
     let (id, now) = (StreamId { replica: FOLLOWER, seq }, Moment::default());
-    messages::describe(now, &namespace.into(), &StreamState::new(id, host(seq), SidecarVersion::V117, now))
+    messages::describe(
+        now,
+        &namespace.into(),
+        &StreamState::new(id, with_single_updates(seq), SidecarVersion::V117, now),
+    )
 }
 
 #[tokio::test]

@@ -51,7 +51,7 @@ impl Sidecar {
                 Operation::Lock
             }
             Order::Types(_) => {
-                assert_eq!((self.version, self.lock), (SidecarVersion::V118, Some(version)), "{}", self.name);
+                assert_eq!(self.lock, Some(version), "{}", self.name);
                 assert!(self.active.is_none(), "{}: actor types without hosts after an UNLOCK", self.name);
                 self.freed = true;
                 Operation::Update
@@ -65,7 +65,7 @@ impl Sidecar {
                 assert!(self.lock.is_some(), "{}: UNLOCK without LOCK", self.name);
                 assert_eq!(
                     self.freed,
-                    self.version == SidecarVersion::V118,
+                    matches!(self.version, SidecarVersion::V117 | SidecarVersion::V118),
                     "{}: blocked types are released",
                     self.name
                 );

@@ -123,7 +123,7 @@ impl World {
                 Command::Send { streams, order } => self.send(streams, &order),
                 Command::End { streams, .. } => streams.into_iter().for_each(|stream| self.end_slow(stream)),
                 Command::Propose(record) => self.proposals.push_back(record),
-                Command::Finished(_) | Command::LongDrain { .. } => {}
+                Command::Finished(_) | Command::LongDrain { .. } | Command::DrainOverdue { .. } => {}
             }
         }
         assert_eq!(self.machine.check(), Ok(()));

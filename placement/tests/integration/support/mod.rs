@@ -100,6 +100,8 @@ pub async fn get(port: u16, path: &str) -> String {
 pub struct Stream {
     to: Option<mpsc::Sender<Host>>,
     from: Streaming<PlacementOrder>,
+    /// The name of a sidecar that has yet to get the UPDATE without hosts, which precedes its first table.
+    awaits_types: Option<String>,
 }
 
 impl Stream {
@@ -124,11 +126,13 @@ impl Stream {
 
     async fn request(channel: tonic::transport::Channel, first: Option<Host>) -> Result<Self, Status> {
         let (to, queue) = mpsc::channel(64);
+        let awaits_types =
+            first.as_ref().filter(|host| host.operation > 0 && host.api_level > 0).map(|host| host.id.clone());
         if let Some(first) = first {
             to.send(first).await.expect("the queue is new");
         }
         let from = PlacementClient::new(channel).report_dapr_status(ReceiverStream::new(queue)).await?.into_inner();
-        Ok(Self { to: Some(to), from })
+        Ok(Self { to: Some(to), from, awaits_types })
     }
 
     pub async fn send(&self, host: Host) {
@@ -140,13 +144,22 @@ impl Stream {
     }
 
     pub async fn next(&mut self) -> Result<PlacementOrder, Status> {
-        let order = tokio::time::timeout(DEADLINE, self.from.message()).await.expect("an order or an end in time");
-        order.map(|order| order.expect("a status ends the stream"))
+        tokio::time::timeout(DEADLINE, self.next_whenever()).await.expect("an order or an end in time")
     }
 
-    /// The next order, without a time limit.
+    /// The next order, without a time limit. The UPDATE without hosts is checked, acknowledged and left out.
     pub async fn next_whenever(&mut self) -> Result<PlacementOrder, Status> {
-        self.from.message().await.map(|order| order.expect("a status ends the stream"))
+        loop {
+            let order = self.from.message().await?.expect("a status ends the stream");
+            let Some(name) = self.awaits_types.take_if(|_| order.operation == "update") else { return Ok(order) };
+            assert!(
+                order.tables.iter().flat_map(|it| it.entries.values()).all(|it| it.load_map.is_empty()),
+                "{order:?}"
+            );
+            if let Some(to) = &self.to {
+                drop(to.send(says::ack(&name, &order)).await);
+            }
+        }
     }
 
     pub async fn expect(&mut self, operation: &str) -> PlacementOrder {

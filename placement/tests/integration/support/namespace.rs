@@ -93,7 +93,7 @@ impl Namespace {
                     self.ended.extend(streams.iter().map(|stream| (stream.seq, reason.clone())));
                 }
                 Command::Propose(record) => self.replicate(record),
-                Command::Finished(_) | Command::LongDrain { .. } => {}
+                Command::Finished(_) | Command::LongDrain { .. } | Command::DrainOverdue { .. } => {}
             }
         }
         assert_eq!(self.machine.check(), Ok(()));

@@ -145,6 +145,9 @@ impl Cluster {
             && let Some(at) = self.arrival(stream, false, if silent { KEEPALIVE } else { Duration::ZERO })
         {
             self.schedule(at, Happening::Gone(stream));
+            if silent && self.pods[who].sidecar.version == SidecarVersion::V119 {
+                self.pods[who].silence_noticed_at = at;
+            }
         }
     }
 

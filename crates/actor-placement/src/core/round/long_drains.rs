@@ -132,6 +132,8 @@ impl Dissemination {
                 self.draining_hosts.set_deadline(host, hold.until);
                 continue;
             }
+            let app_id = self.draining_hosts.entry(&host).map(|entry| entry.id.clone());
+            out.extend(app_id.map(|app_id| Command::DrainOverdue { host: host.clone(), app_id }));
             for id in self.streams.of_host(&host).to_vec() {
                 let sidecar_version = self.streams[&id].sidecar_version;
                 self.end(now, vec![id], EndReason::DisseminationTimeout { sidecar_version, limit, version }, out);

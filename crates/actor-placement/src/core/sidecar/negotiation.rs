@@ -152,7 +152,8 @@ mod tests {
                     let operation = match &order {
                         Order::Lock(_) => Operation::Lock,
                         Order::Unlock(_) => Operation::Unlock,
-                        Order::Types(table) | Order::Update(table) => {
+                        Order::Types(_) => Operation::Update,
+                        Order::Update(table) => {
                             self.tables.extend(streams.iter().map(|stream| (stream.seq, table.hosts.len())));
                             Operation::Update
                         }
@@ -162,7 +163,7 @@ mod tests {
                     return answering.map(|stream| Event::Received { stream, message: message.clone() }).collect();
                 }
                 Command::End { streams, reason } => self.ended.extend(streams.iter().map(|s| (s.seq, reason.clone()))),
-                Command::Finished(_) | Command::LongDrain { .. } => {}
+                Command::Finished(_) | Command::LongDrain { .. } | Command::DrainOverdue { .. } => {}
             }
             Vec::new()
         }

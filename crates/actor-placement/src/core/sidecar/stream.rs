@@ -76,7 +76,8 @@ pub(in crate::core) struct Stream {
 impl Stream {
     pub fn new(host: Host, sidecar_version: SidecarVersion, opened: Moment) -> Self {
         // A client without API level is a test client of upstream, and expects what upstream sends.
-        let is_v118 = sidecar_version == SidecarVersion::V118 && host.api_level > 0;
+        // Without mTLS, 1.18 counts as 1.17.
+        let may_be_v118 = matches!(sidecar_version, SidecarVersion::V117 | SidecarVersion::V118) && host.api_level > 0;
         Self {
             host,
             sidecar_version,
@@ -87,7 +88,7 @@ impl Stream {
             locked: None,
             table: None,
             installed: Installed::Nothing,
-            blocked_types: if is_v118 { BlockedTypes::Possible } else { BlockedTypes::None },
+            blocked_types: if may_be_v118 { BlockedTypes::Possible } else { BlockedTypes::None },
             pushed_version: None,
             early_acks: 0,
         }
