@@ -91,7 +91,8 @@ impl Plan {
             match self.rng.random_range(0..4) {
                 0 => self.steps.extend([(then, Happening::Crash(who)), (CHAOS, Happening::Restart(who))]),
                 1 => {
-                    self.steps.push((then, Happening::Retype(who, (0..3).map(|_| self.rng.random_bool(0.6)).collect())))
+                    let types = (0..3).map(|_| self.rng.random_bool(0.6)).collect();
+                    self.steps.push((then, Happening::Retype(who, types)));
                 }
                 _ => self.steps.extend([(ms(CALM), Happening::Crash(who)), (then, Happening::Restart(who))]),
             }

@@ -28,7 +28,7 @@ pub struct Sidecar {
     pub name: Arc<str>,
     pub version: SidecarVersion,
     pub types: Vec<Arc<str>>,
-    /// Types that it gave up since its last table.
+    /// Types that it gave up, and has not had again at the time of a later table.
     pub given_up: BTreeSet<Arc<str>>,
     /// How long its running turns take to end.
     pub drain: Duration,

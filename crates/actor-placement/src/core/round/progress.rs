@@ -23,6 +23,7 @@ use crate::core::sidecar::host::SidecarVersion;
 use crate::core::sidecar::stream::{BlockedTypes, Installed, Stage, Stream, StreamId};
 use crate::core::table::Table;
 use crate::core::table::records::HostChange;
+use crate::core::table::versions::Header;
 
 impl Dissemination {
     /// Acts on expired deadlines. Only [`Event::Tick`](crate::core::Event::Tick) does this, so that acknowledgements that
@@ -271,8 +272,9 @@ impl Dissemination {
             self.send_table(now, table, changed, out);
             return true;
         }
-        let (record_bytes, has_long_drain) = (self.settings.bounds.record_bytes, !self.draining_hosts.is_empty());
-        let records = self.tables.propose(now, (self.version, self.protocol), changes, record_bytes, has_long_drain);
+        let header =
+            Header { version: self.version, protocol: self.protocol, has_long_drain: !self.draining_hosts.is_empty() };
+        let records = self.tables.propose(now, header, changes, self.settings.bounds.record_bytes);
         out.extend(records.into_iter().map(Command::Propose));
         false
     }

@@ -53,6 +53,14 @@ pub(in crate::core) struct Tables {
     inherits_long_drain: bool,
 }
 
+/// The fields that every [`LedgerRecord::Table`] of one table repeats.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::core) struct Header {
+    pub version: u64,
+    pub protocol: Protocol,
+    pub has_long_drain: bool,
+}
+
 impl Tables {
     pub fn restore(ledger: &Ledger) -> Self {
         Self {
@@ -157,10 +165,9 @@ impl Tables {
     pub fn propose(
         &mut self,
         now: Moment,
-        (version, protocol): (u64, Protocol),
+        Header { version, protocol, has_long_drain }: Header,
         mut changes: Vec<HostChange>,
         record_bytes: usize,
-        has_long_drain: bool,
     ) -> Vec<LedgerRecord> {
         let mut hosts = self.table.hosts.clone();
         for (name, entry) in &changes {
@@ -241,6 +248,10 @@ fn common(a: &Hosts, b: &Hosts) -> Hosts {
 mod tests {
     use super::*;
 
+    fn header(version: u64) -> Header {
+        Header { version, protocol: Protocol::Ring, has_long_drain: false }
+    }
+
     fn joins(name: &str) -> HostChange {
         (
             name.into(),
@@ -252,7 +263,7 @@ mod tests {
     fn a_table_is_replicated_once_all_of_its_records_are() {
         let mut tables = Tables::restore(&Ledger::default());
         let changes = vec![joins("h1"), joins("h2")];
-        assert_eq!(tables.propose(Moment::default(), (1, Protocol::Ring), changes, 1, false).len(), 2);
+        assert_eq!(tables.propose(Moment::default(), header(1), changes, 1).len(), 2);
         assert!(tables.replicated(1).is_none() && tables.is_proposing());
         assert!(tables.replicated(7).is_none(), "a record of another table");
         let proposal = tables.replicated(1).unwrap();
@@ -263,7 +274,7 @@ mod tests {
     fn the_record_after_a_discarded_table_sets_the_ledger_right() {
         let (mut tables, mut ledger) = (Tables::restore(&Ledger::default()), Ledger::default());
         let mut replicate = |tables: &mut Tables, version, changes| {
-            let records = tables.propose(Moment::default(), (version, Protocol::Ring), changes, 1000, false);
+            let records = tables.propose(Moment::default(), header(version), changes, 1000);
             for record in &records {
                 ledger.apply(record);
             }
