@@ -40,7 +40,7 @@ impl Invariant for OneOwner {
                 let running = here.map(|s| {
                     let ending = if self.forgot(s) { 0 } else { s.drains(now, actor_type) };
                     // A sidecar begins no turns while it waits for long calls.
-                    let beginning = if now < s.drains_until { 0 } else { s.claims(actor_type) };
+                    let beginning = if now <= s.drains_until { 0 } else { s.claims(actor_type) };
                     let short = if s.given_up.contains(actor_type) { 0 } else { beginning | ending };
                     (s, short | s.calls.protected(now, actor_type))
                 });
