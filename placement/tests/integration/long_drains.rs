@@ -176,7 +176,7 @@ fn a_drain_is_over_when_a_replica_announces_a_new_stream_of_its_host() {
     namespace.settle(&[QUICK, OTHER, NEW]);
     let (now, host) = (Moment::at(namespace.now), host(SLOW, &["report"], 20));
     assert_eq!(namespace.machine.draining().count(), 1);
-    namespace.step(Event::Resumed { streams: vec![StreamState::new(id(9), host, SidecarVersion::V118, now)] });
+    namespace.step(Event::Resumed { streams: vec![StreamState::new(id(4), host, SidecarVersion::V118, now)] });
     assert_eq!(namespace.machine.draining().count(), 0);
 }
 

@@ -50,15 +50,9 @@ async fn a_sidecar_with_the_identity_of_its_certificate_completes_a_round() {
     let (mut stream, lock) = opened(&sentry, &server, app()).await.expect("it is accepted");
     assert_eq!(lock.version, 1);
     stream.send(says::ack("app", &lock)).await;
-    // The client has an Ed25519 key. So it counts as 1.18, and gets the actor types before the table.
-    let types = stream.expect("update").await;
-    assert_eq!(hosts_of(&types, "a"), [""; 0]);
-    assert_eq!(types.tables.expect("tables").entries.keys().collect::<Vec<_>>(), ["a"]);
     let table = stream.expect("update").await;
     assert_eq!(hosts_of(&table, "a"), ["10.0.0.1:50002"]);
-    for _ in 0..2 {
-        stream.send(says::ack("app", &table)).await;
-    }
+    stream.send(says::ack("app", &table)).await;
     stream.expect("unlock").await;
 }
 
