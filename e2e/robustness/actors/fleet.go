@@ -67,7 +67,10 @@ func (a Actor) path(rest string) string {
 func Start(planned *plan.Fleet, options Options) *Fleet {
 	turns, err := os.Create(filepath.Join(options.Logs, "turns.log"))
 	bed.Must(err)
-	history := History{Releases: map[string]string{}, ChangeAllowance: changeAllowance}
+	history := History{Releases: map[string]string{}, ChangeAllowance: changeAllowance, Hold: hold}
+	if planned.HasLease {
+		history.Hold = leasedHold
+	}
 	if slices.Contains(planned.Releases(), "1.17") {
 		history.ChangeAllowance = changeAllowance117
 	}

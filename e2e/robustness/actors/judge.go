@@ -85,6 +85,13 @@ func (h History) Waits(app plan.App) (all []Wait) {
 // disturbancesOf returns what explains waits of this app's actors, in the order of the starts.
 func (h History) disturbancesOf(app plan.App) []Disturbance {
 	all := slices.DeleteFunc(slices.Clone(h.Disturbances), func(d Disturbance) bool { return app == plan.Neighbour && !d.IsGlobal })
+	for _, e := range h.Events {
+		// A host that ends before it has left a lost replica for another one is held.
+		if app != plan.Neighbour && (e.Kind == plan.Leave || e.Kind == plan.Crash) &&
+			h.happened("", e.At.Add(-streamsGoneAfter), e.At, plan.Stop, plan.Kill) {
+			all = append(all, Disturbance{At: e.At, Allowance: h.Hold + streamsGoneAfter + h.ChangeAllowance})
+		}
+	}
 	for _, turn := range h.Turns {
 		if !turn.isLong() || turn.Actor.App != plan.Reports || app == plan.Neighbour {
 			continue
