@@ -103,12 +103,14 @@ func (a *app) work(r *http.Request, actor Actor, asked work) error {
 			return err
 		}
 	}
+	// This time stands for the actor's work, and waits for nothing.
 	sleep(r.Context(), max(asked.Data.For, time.Until(asked.Data.Until), shortTurn))
 	return a.host.ask(r.Context(), "POST", actor.path("state"), `[{"operation": "upsert", "request": {"key": "k", "value": 1}}]`)
 }
 
 func (a *app) deactivate(r *http.Request, actor Actor, _ work) error {
 	a.active.Delete(actor.ID)
+	// This time is the fault that the plan asks for.
 	sleep(r.Context(), a.deactivationDelay())
 	return nil
 }

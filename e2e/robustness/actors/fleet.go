@@ -167,19 +167,6 @@ func (f *Fleet) History() History { return f.journal.read() }
 // now on, and in addition as long as for any change.
 func (f *Fleet) Disturb(kind plan.Kind, host string, length time.Duration) {
 	f.journal.disturb(kind, host, length)
-	if host != "" {
-		return
-	}
-	// The hosts of a lost replica that do not come back leave the table in a later round.
-	holds := []time.Duration{hold}
-	if f.plan.HasLease {
-		holds = append(holds, leasedHold)
-	}
-	f.journal.update(func(h *History) {
-		for _, held := range holds {
-			h.Disturbances = append(h.Disturbances, Disturbance{time.Now().Add(held), streamsGoneAfter + h.ChangeAllowance, false})
-		}
-	})
 }
 
 // Apply causes a change, and returns when it has ended.

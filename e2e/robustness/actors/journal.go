@@ -67,7 +67,7 @@ type Event struct {
 // History is everything that the judge needs to know of a trial.
 type History struct {
 	Start, End time.Time
-	// These two are in the order of their starts.
+	// These are in the order of their starts.
 	Turns        []Turn
 	Events       []Event
 	Disturbances []Disturbance
