@@ -17,7 +17,7 @@ use super::{Chaos, Fault, HOLD, catches, hold_under};
 pub const DRAIN_LIMIT: Duration = Duration::from_secs(12);
 /// How long a call is certainly waited for: the shortest timeout of a phase and the limit, on a fast clock.
 const WAITED_FOR: Duration = Duration::from_secs(15);
-/// The same from the loss of a replica on, with a margin for fast clocks and leaps.
+/// How long a call is certainly waited for after the loss of a replica: the hold, less a margin for fast clocks and leaps.
 const HELD_FOR: Duration = HOLD.saturating_sub(Duration::from_secs(2));
 
 /// The long calls of one sidecar. By default there are none.

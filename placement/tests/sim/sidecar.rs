@@ -28,7 +28,7 @@ pub struct Sidecar {
     pub name: Arc<str>,
     pub version: SidecarVersion,
     pub types: Vec<Arc<str>>,
-    /// Types that it gave up, and has not had again at the time of a later table.
+    /// The actor types that the sidecar has given up. A type leaves this set when it is hosted again and a table arrives.
     pub given_up: BTreeSet<Arc<str>>,
     /// How long its running turns take to end.
     pub drain: Duration,
@@ -187,7 +187,7 @@ impl Sidecar {
         (self.drains_until, self.drained_at) = (self.calls.until, self.drained_at.max(self.calls.until));
     }
 
-    /// Whether it has, or has had, an actor type that the other one has or has had.
+    /// Whether both sidecars have hosted a common actor type, not necessarily at the same time.
     pub fn shares_types_with(&self, other: &Self) -> bool {
         !self.ever_hosted.is_disjoint(&other.ever_hosted)
     }

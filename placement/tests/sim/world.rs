@@ -56,7 +56,7 @@ pub enum Happening {
     Gone(StreamId),
     /// The timer of a sidecar ends, if it still runs since this time.
     Timeout(usize, StreamId, Duration),
-    /// The same for the timer of 1.17, which only a LOCK without UPDATE lets run.
+    /// The 5 s timer of a 1.17 sidecar ends, unless an UPDATE has followed the LOCK of this version.
     LockTimeout(usize, StreamId, u64),
     /// The sidecar's long calls have ended, so it sends this acknowledgement.
     Drained(usize, StreamId, WireHost),
