@@ -29,7 +29,7 @@ pub struct Table {
 impl Table {
     /// Whether the table has this host with this actor type.
     pub(super) fn lists(&self, host: &Arc<str>, actor_type: &Arc<str>) -> bool {
-        self.hosts.get(host).is_some_and(|entry| entry.entities.binary_search(actor_type).is_ok())
+        self.hosts.get(host).is_some_and(|entry| entry.hosts(actor_type))
     }
 
     /// Hosts by actor type, as sidecars read the table.
@@ -58,7 +58,7 @@ impl Table {
             let ends = ends.take_while(|(_, end)| is_number(end) && is_shared(end));
             ends.filter(|(_, end)| !end.starts_with('0')).find_map(|(short, _)| {
                 let (short, other) = self.hosts.get_key_value(short)?;
-                let has_common_type = entry.entities.iter().any(|entity| other.entities.binary_search(entity).is_ok());
+                let has_common_type = entry.entities.iter().any(|entity| other.hosts(entity));
                 has_common_type.then_some((short, long))
             })
         })

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use super::phase::Phase;
 use crate::core::dissemination::Dissemination;
 use crate::core::moment::Moment;
-use crate::core::sidecar::host::{Entry, SidecarVersion};
+use crate::core::sidecar::host::SidecarVersion;
 use crate::core::sidecar::stream::StreamId;
 use crate::core::table::versions::Hosts;
 
@@ -41,7 +41,7 @@ impl Dissemination {
         }
         for (name, entry) in after {
             let had = before.hosts.get(name).filter(|had| had.id == entry.id && had.port == entry.port);
-            let new = |entity| !had.is_some_and(|had| hosts(had, entity));
+            let new = |entity| !had.is_some_and(|had| had.hosts(entity));
             let gained = |entity| turns.get(entity).filter(|turns| turns.given_up || new(entity));
             let Some(until) = entry.entities.iter().filter_map(gained).map(|turns| turns.until).max() else { continue };
             let streams = self.streams.of_host(name);
@@ -67,7 +67,7 @@ impl Dissemination {
             for entity in before.get(name).iter().flat_map(|entry| &entry.entities) {
                 let turns = turns.entry(entity.clone()).or_insert(Turns::until(until));
                 turns.until = until;
-                turns.given_up |= !keeps.is_some_and(|entry| hosts(entry, entity));
+                turns.given_up |= !keeps.is_some_and(|entry| entry.hosts(entity));
             }
         }
         turns
@@ -89,9 +89,4 @@ impl Dissemination {
     pub(in crate::core) fn deferred_unlock_deadline(&self) -> Option<Moment> {
         self.unlocks.first_deferred().filter(|_| self.round.phase == Phase::Idle)
     }
-}
-
-/// Whether the host of `entry` has the actor type `entity`.
-fn hosts(entry: &Entry, entity: &Arc<str>) -> bool {
-    entry.entities.binary_search(entity).is_ok()
 }

@@ -125,6 +125,11 @@ pub struct Entry {
 }
 
 impl Entry {
+    /// Whether the host has this actor type.
+    pub fn hosts(&self, actor_type: &Arc<str>) -> bool {
+        self.entities.binary_search(actor_type).is_ok()
+    }
+
     /// Upper bound of the bytes that the host adds to an encoded table.
     pub fn table_bytes(&self, name: &str) -> usize {
         table_bytes(name, &self.id, &self.entities)
@@ -133,17 +138,14 @@ impl Entry {
     /// Whether this entry has actor types that `before` lacks. Also true if there was no entry before, or if the app id
     /// or port differs, which makes it another host.
     pub fn gains_over(&self, before: Option<&Self>) -> bool {
-        before.is_none_or(|b| {
-            b.id != self.id || b.port != self.port || self.entities.iter().any(|e| b.entities.binary_search(e).is_err())
-        })
+        before.is_none_or(|b| b.id != self.id || b.port != self.port || self.entities.iter().any(|e| !b.hosts(e)))
     }
 
     /// Keeps only the actor types that `before` has too; `None` if there are none. All other fields are taken from
     /// `before`.
     pub fn without_gains(&self, before: Option<&Self>) -> Option<Self> {
         let before = before?;
-        let entities: Vec<_> =
-            self.entities.iter().filter(|e| before.entities.binary_search(e).is_ok()).cloned().collect();
+        let entities: Vec<_> = self.entities.iter().filter(|e| before.hosts(e)).cloned().collect();
         (!entities.is_empty()).then(|| Self { entities, ..before.clone() })
     }
 }
