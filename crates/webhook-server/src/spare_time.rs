@@ -62,7 +62,7 @@ impl SpareTime {
 mod tests {
     use super::*;
 
-    /// The runtime of this test has one thread, which the first piece would block.
+    /// The runtime of this test has one thread, which the first job would block if it ran there.
     #[tokio::test]
     async fn work_is_left_out_while_other_work_runs_and_blocks_nobody() {
         let (spare, (release, released)) = (SpareTime::default(), std::sync::mpsc::channel());

@@ -34,7 +34,8 @@ const REOPEN_SOON: Duration = Duration::from_secs(3);
 const REOPEN_LATER: Duration = Duration::from_secs(20);
 /// Delay before a store that `scheduler repair` has closed is reopened, if the user does not continue the repair.
 const REOPEN_ABANDONED: Duration = Duration::from_mins(10);
-/// Timeout of the final checkpoint before the store is closed. If it fails, the changes are still in the log.
+/// Timeout of the final checkpoint before a damaged store is closed. The store is closed even if the checkpoint fails,
+/// and then only what is readable on the disk can be salvaged.
 const CHECKPOINT: Duration = Duration::from_secs(2);
 /// How long `scheduler repair` waits for an obstacle to disappear. Also the idle time after which a call counts as a
 /// new run of the command.
@@ -214,8 +215,9 @@ impl RepairTask {
         self.replica.node.retire().await
     }
 
-    /// The restart for a replica that the leader has removed. A damaged store is merely set aside, and any other is
-    /// kept for good.
+    /// The restart for a replica that the leader has removed. The next process renames the store and starts with an
+    /// empty one. A damaged store may be deleted later. Any other is never deleted, because it may have jobs that the
+    /// other replicas lack.
     fn leaving(&self) -> Restart {
         if matches!(self.replica.node.health(), Health::Damaged | Health::LostEntries) {
             Restart::Replace
@@ -332,7 +334,8 @@ impl Command {
         reports.into_iter().chain(lines).collect()
     }
 
-    /// The ids of the clusters that a new cluster must supersede.
+    /// The ids of the clusters that the replicas report. If the repair starts a new cluster, that one records them as
+    /// replaced, so that their remaining members stop. The id is unknown if none is reported and a replica is silent.
     fn clusters(&self) -> Vec<ClusterId> {
         let known: Vec<_> = self.reports.iter().filter_map(|report| report.cluster).collect();
         let may_return = self.reports.iter().any(|report| report.role == Role::Silent);
