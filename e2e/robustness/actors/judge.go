@@ -104,8 +104,10 @@ func (h History) disturbancesOf(app plan.App) []Disturbance {
 			continue
 		}
 		length := turn.End.Sub(turn.Start)
-		// A host that hangs loses its actors, unless it is of 1.16, which cannot be late.
-		if turn.What == deactivation && h.Releases[turn.Host] != "1.16" {
+		// A host that hangs loses its actors, unless it is of 1.16, which cannot be late. It also keeps them if its app
+		// is unhealthy, because daprd tells placement of that only after the deactivations.
+		isUnhealthy := h.happened(turn.Host, turn.Start.Add(-unhealthyAfter), turn.Start, plan.Unhealthy)
+		if turn.What == deactivation && h.Releases[turn.Host] != "1.16" && !isUnhealthy {
 			length = min(length, disseminateTimeout+drainLimit)
 		}
 		// Other actors wait for a long turn only if its host has lost a replica, and is held.

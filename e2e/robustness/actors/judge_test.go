@@ -72,6 +72,25 @@ func TestOnlyADisturbanceOfThatTimeAndNamespaceExcusesAWait(t *testing.T) {
 	}
 }
 
+func TestAHangingDeactivationExcusesWaitsBeyondTheLimitOnlyIfPlacementWasNotTold(t *testing.T) {
+	hanging := turn("a", 10, 110, false)
+	hanging.What = deactivation
+	for name, c := range map[string]struct {
+		events   []Event
+		expected time.Duration
+	}{
+		"actors move":               {nil, 68 * time.Second},
+		"the app is unhealthy":      {[]Event{{at(9), plan.Unhealthy, "a"}}, 100 * time.Second},
+		"it was unhealthy earlier":  {[]Event{{at(1), plan.Unhealthy, "a"}}, 68 * time.Second},
+		"another host is unhealthy": {[]Event{{at(9), plan.Unhealthy, "b"}}, 68 * time.Second},
+	} {
+		history := History{Turns: []Turn{hanging}, Events: c.events}
+		if found := history.disturbancesOf(plan.Reports)[0].Allowance; found != c.expected {
+			t.Errorf("%s: found %v instead of %v", name, found, c.expected)
+		}
+	}
+}
+
 func TestAnOverlapPassesOnlyIfTheEventsShowAListedCase(t *testing.T) {
 	slowDeactivation := turn("a", 10, 200, false)
 	slowDeactivation.What = deactivation

@@ -18,6 +18,8 @@ const (
 	hold, leasedHold = 30 * time.Second, 60 * time.Second
 	// A hold begins up to this long after the loss.
 	streamsGoneAfter = 6 * time.Second
+	// daprd gives up its actor types at most this long after its app has begun to fail the health checks.
+	unhealthyAfter = 3 * time.Second
 	// daprd 1.16 stays blocked if it needs 15 s for a table. Three turns of this length in a row can take that long.
 	blocks116 = 5 * time.Second
 	// After several changes or the loss of a replica, daprd 1.16 can be behind with its tables for this long.
@@ -73,7 +75,7 @@ func (h History) excuse(old Turn, o Overlap) string {
 		return "a table for which daprd 1.16 was late"
 	case old.What == deactivation && h.happened(old.Host, h.Start, moved, plan.Leave):
 		return "a deactivation by a sidecar that stops"
-	case lostReplica(drainBegan, moved) && h.happened(old.Host, drainBegan.Add(-3*time.Second), moved, plan.Unhealthy):
+	case lostReplica(drainBegan, moved) && h.happened(old.Host, drainBegan.Add(-unhealthyAfter), moved, plan.Unhealthy):
 		return "a type that was given up while a replica was lost"
 	}
 	return ""
