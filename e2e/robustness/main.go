@@ -55,6 +55,18 @@ func planOf(seed uint64) plan.Plan {
 	return plan.New(seed)
 }
 
+// replayArguments returns the arguments of make that give these seeds the same plans again.
+func replayArguments(seeds []string) string {
+	arguments := "REPLAY=" + strings.Join(seeds, ",")
+	if *sidecars != "" {
+		arguments += " ACTORS=1"
+	}
+	if *former != "" {
+		arguments += " FORMER=" + *former
+	}
+	return arguments
+}
+
 func selectedSeeds() (seeds []uint64, err error) {
 	list := *seedList
 	if list == "" {

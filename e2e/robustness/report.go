@@ -69,7 +69,7 @@ func (r *report) finish() error {
 	fmt.Printf("%d passed, %d failed\n", r.passed, len(r.failed))
 	switch {
 	case len(r.failed) > 0:
-		return fmt.Errorf("to play the failed seeds again: make robustness REPLAY=%s", strings.Join(r.failed, ","))
+		return fmt.Errorf("to play the failed seeds again: make robustness %s", replayArguments(r.failed))
 	case r.passed == 0:
 		return errors.New("no seed was played")
 	}
