@@ -54,6 +54,13 @@ groups:
       runbook_url: docs/monitoring.md#daprsubscriptionsnotconverted
 - name: dapr-sentry
   rules:
+  - alert: DaprSentryDown
+    expr: absent(dapr_sentry_build_info)
+    for: 3m
+    labels: {severity: warning}
+    annotations:
+      summary: "No replica of sentry answers Prometheus. Without sentry, new sidecars do not start."
+      runbook_url: docs/monitoring.md#daprsentrydown
   - alert: DaprCertificateAuthorityExpires
     # An issuer from an external authority may be short-lived. It counts in the last third of its time, when its renewal
     # is overdue by more than what remains.
@@ -137,6 +144,14 @@ groups:
       runbook_url: docs/monitoring.md#daprsentrycannotissuecertificates
 - name: dapr-injector
   rules:
+  - alert: DaprInjectorDown
+    # The injector exports these series from its start, also before the first review.
+    expr: absent(dapr_injector_reviews_total)
+    for: 3m
+    labels: {severity: warning}
+    annotations:
+      summary: "No replica of the injector answers Prometheus. Without the injector, new pods get no sidecar."
+      runbook_url: docs/monitoring.md#daprinjectordown
   - alert: DaprPodsWithoutSidecar
     expr: sum(increase(dapr_injector_reviews_total{outcome=~"denied|unlisted|almost_asked"}[10m])) > 0
     labels: {severity: warning}

@@ -40,6 +40,10 @@ DaprSubscriptionsNotConverted:
   labels: {state: undone}
 - series: {'dapr_operator_crd_state{state="in_place"}': 1x30, 'dapr_operator_crd_state{state="undone"}': 0x30}
 
+DaprSentryDown:
+- {series: {'dapr_sentry_build_info{pod="a"}': 1x2 stale}, fires: 6}
+# The only pod is replaced.
+- series: {'dapr_sentry_build_info{pod="a"}': 1x2 stale, 'dapr_sentry_build_info{pod="b"}': _x5 1x30}
 DaprCertificateAuthorityExpires:
 - series: {dapr_sentry_issuer_expiry_seconds: 2592000 86400x20, dapr_sentry_root_expiry_seconds: 9000000x20}
   fires: 11
@@ -110,6 +114,10 @@ DaprSentryCannotIssueCertificates:
     dapr_sentry_sign_requests_total{reason="name"}: 0+1x30
     dapr_sentry_sign_requests_total{reason="unavailable"}: 7x30
 
+DaprInjectorDown:
+- {series: {'dapr_injector_reviews_total{pod="a"}': 0x2 stale}, fires: 6}
+# One of two pods is lost.
+- series: {'dapr_injector_reviews_total{pod="a"}': 0x2 stale, 'dapr_injector_reviews_total{pod="b"}': 0x30}
 DaprPodsWithoutSidecar:
 # A single burst.
 - {series: {'dapr_injector_reviews_total{outcome="denied"}': 0x2 12x9}, fires: 3}
