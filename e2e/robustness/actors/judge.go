@@ -105,8 +105,8 @@ func (h History) disturbancesOf(app plan.App) []Disturbance {
 		}
 		length := turn.End.Sub(turn.Start)
 		// A host that hangs loses its actors, unless it is of 1.16, which cannot be late. It also keeps them if its app
-		// is unhealthy, because daprd tells placement of that only after the deactivations.
-		isUnhealthy := h.happened(turn.Host, turn.Start.Add(-unhealthyAfter), turn.Start, plan.Unhealthy)
+		// is unhealthy, because daprd tells placement of that only after the deactivations. Only its own actors wait then.
+		isUnhealthy := app == plan.Reports && h.happened(turn.Host, turn.Start.Add(-unhealthyAfter), turn.Start, plan.Unhealthy)
 		if turn.What == deactivation && h.Releases[turn.Host] != "1.16" && !isUnhealthy {
 			length = min(length, disseminateTimeout+drainLimit)
 		}
