@@ -335,7 +335,8 @@ impl Command {
     }
 
     /// The ids of the clusters that the replicas report. If the repair starts a new cluster, that one records them as
-    /// replaced, so that their remaining members stop. The id is unknown if none is reported and a replica is silent.
+    /// replaced, so that their remaining members stop. Returns `ClusterId::UNKNOWN` if no replica reports an id and one
+    /// of them does not answer.
     fn clusters(&self) -> Vec<ClusterId> {
         let known: Vec<_> = self.reports.iter().filter_map(|report| report.cluster).collect();
         let may_return = self.reports.iter().any(|report| report.role == Role::Silent);
