@@ -64,7 +64,7 @@ func replayArguments(seeds []string) string {
 	if *former != "" {
 		arguments += " FORMER=" + *former
 	}
-	return arguments
+	return arguments + " PROGRAMS=" + *programs
 }
 
 func selectedSeeds() (seeds []uint64, err error) {

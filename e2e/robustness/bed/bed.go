@@ -20,6 +20,8 @@ type Options struct {
 	// "scheduler" or "placement".
 	Service  string
 	Replicas int
+	// So many of the replicas are absent at first. They are the last ones, and start with Release.
+	Absent int
 	// The start of each replica's name, which its number follows.
 	Prefix string
 	// Folders with that program. A replica takes the next one at each start.
@@ -63,11 +65,21 @@ func Start(options Options) []*Replica {
 		Must(r.Volume.Mount())
 		replicas = append(replicas, r)
 	}
+	present := replicas[:options.Replicas-options.Absent]
 	for _, r := range replicas {
-		r.flags = append(r.flagsAmong(replicas), options.Flags...)
+		if r.Index >= len(present) {
+			r.holds++
+		}
+		r.List(present)
 		go r.supervise()
 	}
 	return replicas
+}
+
+// List sets the members that the replica's flags name from its next start on.
+func (r *Replica) List(members []*Replica) {
+	defer r.lock()()
+	r.flags = append(r.flagsAmong(members), r.options.Flags...)
 }
 
 func (r *Replica) flagsAmong(all []*Replica) []string {

@@ -138,13 +138,19 @@ func (r *Replica) Release() {
 	r.holds--
 }
 
-// RestartWith stops the process in order, and gives the next one this flag too.
-func (r *Replica) RestartWith(flag string) {
+// Starts returns how many processes were started so far. One that replaces its program by exec counts once.
+func (r *Replica) Starts() int {
+	defer r.lock()()
+	return r.starts
+}
+
+// RestartWith stops the process in order, and gives the next one these flags too.
+func (r *Replica) RestartWith(flags ...string) {
 	r.Signal(syscall.SIGTERM)
 	defer r.Release()
 	r.AwaitEnd()
 	defer r.lock()()
-	r.once = []string{flag}
+	r.once = flags
 }
 
 // HasLogged returns whether any of its processes has logged this text.

@@ -5,22 +5,39 @@ import (
 	"maps"
 	"math/rand/v2"
 	"slices"
+	"time"
 )
 
 // Condition is a fault that passes.
 type Condition int
 
 const (
-	// Slow makes each sync take 1.4 s.
-	Slow Condition = iota
-	Full
+	Full Condition = iota
 	// FailingSyncs keeps the pages for the next sync.
 	FailingSyncs
 	// DroppingSyncs fails as ext4 does: the pages count as clean and stay in the cache, but never reach the disk.
 	DroppingSyncs
 	// Unreachable fails all changes, and the reads that miss the cache.
 	Unreachable
+	// ReadOnly fails all changes, as ext4 does after a failed write of its journal.
+	ReadOnly
+	// slow counts the syncs that Delay has hit.
+	slow
 )
+
+// Delay makes each sync take this long, or until the result is called. That returns how many syncs were hit.
+func (v *Volume) Delay(each time.Duration) (end func() int) {
+	endCondition := v.Begin(slow)
+	defer v.lock()()
+	v.delays = append(v.delays, each)
+	return func() int {
+		hits := endCondition()
+		defer v.lock()()
+		at := slices.Index(v.delays, each)
+		v.delays = slices.Delete(v.delays, at, at+1)
+		return hits
+	}
+}
 
 // Begin causes a condition. The result ends it, and returns how many calls it has hit.
 func (v *Volume) Begin(condition Condition) (end func() int) {

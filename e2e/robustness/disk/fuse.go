@@ -166,6 +166,10 @@ func (n *node) Rename(_ context.Context, name string, parent fs.InodeEmbedder, n
 }
 
 func (n *node) Open(_ context.Context, flags uint32) (fs.FileHandle, uint32, syscall.Errno) {
+	defer n.volume.lock()()
+	if flags&syscall.O_ACCMODE != syscall.O_RDONLY && n.volume.suffers(ReadOnly) {
+		return nil, 0, syscall.EROFS
+	}
 	return &handle{flags}, openFlags, 0
 }
 

@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"maps"
 	"path"
+	"slices"
 	"sync"
 	"syscall"
 	"time"
@@ -14,7 +15,6 @@ const (
 	// The scheduler keeps a twentieth of its volume as log, so it purges entries early on a small one.
 	capacity  = 64 << 20
 	usualSync = 2 * time.Millisecond
-	slowSync  = 1400 * time.Millisecond
 )
 
 // entry is a file, or a folder if it has children.
@@ -39,6 +39,8 @@ type Volume struct {
 	// For each condition, how many faults cause it now, and how many calls it has hit.
 	active, hits  map[Condition]int
 	syncsUnderWay int
+	// How long a sync takes by each of the faults that delay it now.
+	delays []time.Duration
 }
 
 // New returns an empty volume that is not mounted yet.
@@ -100,6 +102,8 @@ func (v *Volume) admit(newPages int) syscall.Errno {
 	switch {
 	case v.suffers(Unreachable):
 		return syscall.EIO
+	case v.suffers(ReadOnly):
+		return syscall.EROFS
 	case newPages > 0 && newPages > v.freePages():
 		return syscall.ENOSPC
 	}
@@ -127,14 +131,17 @@ func (v *Volume) resize(file *entry, size int) syscall.Errno {
 // awaitDisk takes the time of a sync.
 func (v *Volume) awaitDisk() {
 	defer v.lock()()
-	delay := usualSync
-	if v.suffers(Slow) {
-		delay = slowSync
-	}
+	v.suffers(slow)
 	v.syncsUnderWay++
-	v.mutex.Unlock()
-	time.Sleep(delay)
-	v.mutex.Lock()
+	for began := time.Now(); ; {
+		left := slices.Max(append([]time.Duration{usualSync}, v.delays...)) - time.Since(began)
+		if left <= 0 {
+			break
+		}
+		v.mutex.Unlock()
+		time.Sleep(min(left, 50*time.Millisecond))
+		v.mutex.Lock()
+	}
 	v.syncsUnderWay--
 }
 
@@ -144,6 +151,9 @@ func (v *Volume) sync(e *entry) (map[int][]byte, syscall.Errno) {
 	defer v.lock()()
 	if v.suffers(Unreachable) || v.suffers(FailingSyncs) {
 		return nil, syscall.EIO
+	}
+	if v.suffers(ReadOnly) {
+		return nil, syscall.EROFS
 	}
 	if v.suffers(DroppingSyncs) {
 		dropped := map[int][]byte{}

@@ -32,6 +32,8 @@ type host struct {
 	edition atomic.Int64
 	// The sorted rows of the table that its stream has last unlocked, or none without a stream.
 	table atomic.Pointer[[]string]
+	// When one of its streams last unlocked a table that differed from the one before, in nanoseconds since 1970.
+	changed atomic.Int64
 }
 
 // Start connects each host to any replica, and again whenever its stream ends.
@@ -80,6 +82,9 @@ func (l *Load) Probe() error {
 	return nil
 }
 
+// LastChange returns when the host that keeps changing its actor types last got a new table.
+func (l *Load) LastChange() time.Time { return time.Unix(0, l.hosts[0].changed.Load()) }
+
 func (h *host) actorTypes() []string {
 	return []string{"common", fmt.Sprint("edition-", h.edition.Load())}
 }
@@ -115,7 +120,9 @@ func (h *host) follow(client api.PlacementClient) {
 			case api.HostOperation_UPDATE:
 				received = rows(order.GetTables())
 			case api.HostOperation_UNLOCK:
-				h.table.Store(new(received))
+				if before := *h.table.Swap(new(received)); len(before) > 0 && !slices.Equal(before, received) {
+					h.changed.Store(time.Now().UnixNano())
+				}
 			}
 			send(operation, &order.Version)
 		}

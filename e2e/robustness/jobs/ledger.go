@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log"
+	"maps"
 	"regexp"
 	"sync"
 	"sync/atomic"
@@ -42,23 +43,36 @@ type Loss struct {
 	Seen time.Time
 }
 
+// Miss is an acknowledged job that a list has lacked.
+type Miss struct {
+	// When the call that stored the job began, and when a list first lacked it.
+	Stored, Seen time.Time
+}
+
+// Write is a call that has succeeded.
+type Write struct{ Began, Ended time.Time }
+
 // Ledger knows jobs that are written once and never deleted.
 type Ledger struct {
 	last         atomic.Int64
 	mutex        sync.Mutex
 	acknowledged []string
-	listed       Names
-	worst        Loss
+	// When the call of each acknowledged job began.
+	stored    map[string]time.Time
+	lastWrite Write
+	listed    Names
+	worst     Loss
+	misses    map[string]Miss
 }
 
 func (l *Ledger) add(ctx context.Context, c client) error {
-	name := fmt.Sprintf("kept-%06d", l.last.Add(1))
+	name, began := fmt.Sprintf("kept-%06d", l.last.Add(1)), time.Now()
 	if err := c.put(ctx, job{app: "ledger", name: name, due: distant, data: name}); err != nil {
 		return err
 	}
 	l.mutex.Lock()
 	defer l.mutex.Unlock()
-	l.acknowledged = append(l.acknowledged, name)
+	l.acknowledged, l.stored[name], l.lastWrite = append(l.acknowledged, name), began, Write{began, time.Now()}
 	return nil
 }
 
@@ -76,8 +90,12 @@ func (l *Ledger) audit(ctx context.Context, c client) error {
 	}
 	var lost []string
 	for _, name := range expected {
-		if !l.listed[name] {
-			lost = append(lost, name)
+		if l.listed[name] {
+			continue
+		}
+		lost = append(lost, name)
+		if _, isKnown := l.misses[name]; !isKnown {
+			l.misses[name] = Miss{l.stored[name], time.Now()}
 		}
 	}
 	if len(lost) > len(l.worst.Names) {
@@ -101,6 +119,20 @@ func (l *Ledger) Listed() Names {
 	l.mutex.Lock()
 	defer l.mutex.Unlock()
 	return l.listed
+}
+
+// LastWrite returns the call that was acknowledged last.
+func (l *Ledger) LastWrite() Write {
+	l.mutex.Lock()
+	defer l.mutex.Unlock()
+	return l.lastWrite
+}
+
+// Misses returns the jobs that any list has lacked, by their names.
+func (l *Ledger) Misses() map[string]Miss {
+	l.mutex.Lock()
+	defer l.mutex.Unlock()
+	return maps.Clone(l.misses)
 }
 
 // Loss returns the largest loss so far.

@@ -21,6 +21,8 @@ const (
 	distant   = "87600h"
 	namespace = "default"
 	largeSize = 128 << 10
+	// A burst has up to 100 calls a second, which is more than a follower gets if it takes 64 entries in a slow sync.
+	burstInterval = 10 * time.Millisecond
 )
 
 // Load is all clients of one cluster. Each kind of job belongs to an app of its own.
@@ -31,6 +33,8 @@ type Load struct {
 
 	clients []client
 	turn    atomic.Int64
+	// How many faults keep the callers idle.
+	pauses  atomic.Int32
 	stopped <-chan struct{}
 	stop    func()
 	running sync.WaitGroup
@@ -46,6 +50,7 @@ type client struct {
 func Start(connections []*grpc.ClientConn) *Load {
 	ctx, stop := context.WithCancel(context.Background())
 	l := &Load{stopped: ctx.Done(), stop: stop}
+	l.Ledger.stored, l.Ledger.misses = map[string]time.Time{}, map[string]Miss{}
 	for _, connection := range connections {
 		c := client{api.NewSchedulerClient(connection), connection}
 		l.clients = append(l.clients, c)
@@ -67,7 +72,7 @@ func (l *Load) repeat(interval time.Duration, call func(context.Context, client)
 			for l.goesOnAfter(interval * time.Duration(len(l.clients))) {
 				began := time.Now()
 				// Each failed write makes the history harder to judge.
-				if c.connection.GetState() == connectivity.Ready && c.limited(call) != nil {
+				if l.pauses.Load() == 0 && c.connection.GetState() == connectivity.Ready && c.limited(call) != nil {
 					time.Sleep(500 * time.Millisecond)
 				}
 				// A busy machine gets fewer calls.
@@ -99,17 +104,45 @@ func (c client) limited(call func(context.Context, client) error) error {
 
 func (l *Load) next() client { return l.clients[int(l.turn.Add(1))%len(l.clients)] }
 
-// AddLargeJobs writes more than the log keeps, and then goes on slowly.
-func (l *Load) AddLargeJobs() {
-	data := make([]byte, largeSize)
+// overwriting returns a call that only takes room in the log, because it always replaces the same job.
+func overwriting(size int) func(context.Context, client) error {
+	data := make([]byte, size)
 	for index := range data {
 		data[index] = byte(rand.Uint32())
 	}
-	write := func(ctx context.Context, c client) error {
+	return func(ctx context.Context, c client) error {
 		return c.put(ctx, job{app: "large", name: "large", due: distant, data: string(data), overwrites: true})
 	}
+}
+
+// Pause makes no calls for a while.
+func (l *Load) Pause(length time.Duration) {
+	l.pauses.Add(1)
+	defer l.pauses.Add(-1)
+	time.Sleep(length)
+}
+
+// Burst writes one job after the other for a while, and returns how many were stored. Large ones come ten times slower.
+func (l *Load) Burst(length time.Duration, areLarge bool) (stored int) {
+	write, interval := overwriting(100), burstInterval
+	if areLarge {
+		write, interval = overwriting(largeSize), 10*burstInterval
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), length)
+	defer cancel()
+	for ticks := time.Tick(interval); ctx.Err() == nil; <-ticks {
+		if c := l.next(); c.connection.GetState() == connectivity.Ready && write(ctx, c) == nil {
+			stored++
+		}
+	}
+	return stored
+}
+
+// AddLargeJobs writes more than the log keeps, and then goes on slowly.
+func (l *Load) AddLargeJobs() {
+	write := overwriting(largeSize)
 	for range 30 {
-		// They only take room, so a failure does not matter.
+		// No rule is about these jobs, so a failure does not matter.
 		_ = l.next().limited(write)
 	}
 	l.repeat(time.Second, write)

@@ -36,26 +36,36 @@ type store struct {
 	// The jobs in its files at the last damage of any replica.
 	jobs        jobs.Names
 	alertsSince time.Time
+	// The number of the process whose failed write has torn the store, while that process runs. Otherwise 0.
+	tornBy int
 }
 
 func (s store) isDamaged() bool { return s.harm > torn }
 
+// needsNoOther returns whether the replica can know by itself that it has all entries that it has acknowledged.
+func (s store) needsNoOther() bool { return s.harm == unharmed || s.harm == torn && s.tornBy > 0 }
+
 // rollback is one that its replica has not reported before the next election. Its vote may have lost jobs.
 type rollback struct {
-	replica, term int
-	at            time.Time
+	replica int
+	// How many terms had a leader before it.
+	elections int
+	at        time.Time
 }
 
 // account knows what the faults have done, and decides from that what the product owes. It does no I/O.
 type account struct {
 	stores    []store
 	rollbacks []rollback
-	// The highest term that had a leader.
-	term int
+	// The terms that had a leader. After a restore, a later one may be lower.
+	terms []int
 	// When most stores were first damaged at once, or given up by a person.
 	majorityLost time.Time
-	// Whether files were removed or replaced, which may leave no trace of a job.
-	hasErased bool
+	// When files were removed or replaced, which may leave no trace of a job.
+	erasures []time.Time
+	// From when a job may be lost although no files were erased after it was stored: synced data was corrupted, or there
+	// may be two majorities.
+	unsafeSince time.Time
 	// Members of a replaced cluster wait for a person.
 	isReplaced bool
 	// The last time at which an alert of a store had lasted.
@@ -77,18 +87,35 @@ func (a *account) countUpTo(worst harm) (count int) {
 
 func (a *account) harm(replica int, h harm, database uint64, now time.Time) {
 	s := &a.stores[replica]
-	s.harm, s.harmed = max(s.harm, h), now
+	s.harm, s.harmed, s.tornBy = max(s.harm, h), now, 0
 	if h > torn {
 		s.database, s.jobs = database, nil
 		s.damages++
 	}
-	a.hasErased = a.hasErased || h >= wiped
+	if h == corrupted {
+		a.beUnsafe(now)
+	}
+	if h >= wiped {
+		a.erasures = append(a.erasures, now)
+	}
 	if h == rolledBack {
-		a.rollbacks = append(a.rollbacks, rollback{replica, a.term, now})
+		a.rollbacks = append(a.rollbacks, rollback{replica, len(a.terms), now})
 	}
 	if !a.isMajority(a.countUpTo(torn)) {
 		a.loseMajority(now)
 	}
+}
+
+func (a *account) beUnsafe(now time.Time) {
+	if a.unsafeSince.IsZero() {
+		a.unsafeSince = now
+	}
+}
+
+// forgive drops the rollbacks of a replica since a time. Call it if the others have stored a job while it was down, because
+// a majority of them then has all entries.
+func (a *account) forgive(replica int, since time.Time) {
+	a.rollbacks = slices.DeleteFunc(a.rollbacks, func(r rollback) bool { return r.replica == replica && r.at.After(since) })
 }
 
 func (a *account) loseMajority(now time.Time) {
@@ -100,8 +127,8 @@ func (a *account) loseMajority(now time.Time) {
 // observe takes the answer of a replica, and the inode that its database had when it was asked.
 func (a *account) observe(replica int, status bed.Status, database uint64, asked time.Time) {
 	s := &a.stores[replica]
-	if status.IsReady {
-		a.term = max(a.term, status.Term)
+	if status.IsReady && !slices.Contains(a.terms, status.Term) {
+		a.terms = append(a.terms, status.Term)
 	}
 	a.isLossAnnounced = a.isLossAnnounced || status.AlertsOfLoss
 	switch {
@@ -117,7 +144,7 @@ func (a *account) observe(replica int, status bed.Status, database uint64, asked
 	}
 	isNew := database != s.database
 	if status.AlertsOfStore || status.Damage != "" || isNew {
-		a.rollbacks = slices.DeleteFunc(a.rollbacks, func(r rollback) bool { return r.replica == replica && r.term == a.term })
+		a.rollbacks = slices.DeleteFunc(a.rollbacks, func(r rollback) bool { return r.replica == replica && r.elections == len(a.terms) })
 	}
 	if status.IsSoundVoter() && (s.harm == torn || isNew) {
 		s.harm = unharmed
@@ -151,14 +178,27 @@ func (a *account) judge(loss jobs.Loss) error {
 		return errors.New("although most stores were intact, and no rollback went unnoticed")
 	case a.isLossAnnounced || a.alerted.After(loss.Seen):
 		return nil
-	case !a.hasErased:
+	case len(a.erasures) == 0:
 		return errors.New("without an alert, although the files were visibly damaged")
 	}
 	for replica, s := range a.stores {
 		// A replica cannot know whether the last two jobs of each caller were committed.
 		if count := s.jobs.Count(loss.Names); count > 2*len(a.stores) {
-			return fmt.Errorf("without a lasting alert, although the intact store of r%d had %d of them", replica, count)
+			return fmt.Errorf("without a lasting alert, although the store of r%d had %d of them", replica, count)
 		}
 	}
 	return nil
+}
+
+// lostAfterRestore returns the missed jobs that were stored after a restore, and that no later fault can have cost.
+func (a *account) lostAfterRestore(misses map[string]jobs.Miss) (names []string) {
+	for name, miss := range misses {
+		isExposed := slices.ContainsFunc(a.erasures, func(at time.Time) bool { return at.After(miss.Stored) && at.Before(miss.Seen) })
+		isUnsafe := !a.unsafeSince.IsZero() && a.unsafeSince.Before(miss.Seen)
+		if len(a.erasures) > 0 && !isExposed && !isUnsafe {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return names
 }

@@ -61,3 +61,18 @@ func TestOnlyDamageWithoutAnUnharmedMajorityMayNeedAPerson(t *testing.T) {
 		}
 	}
 }
+
+func TestAJobThatWasStoredAfterTheLastRestoreMustStay(t *testing.T) {
+	a := harmed(unharmed, unharmed, unharmed)
+	a.harm(0, rolledBack, 0, at(10))
+	a.harm(1, rolledBack, 0, at(20))
+	a.harm(2, corrupted, 0, at(40))
+	misses := map[string]jobs.Miss{
+		"between the restores": {Stored: at(15), Seen: at(30)},
+		"after the restores":   {Stored: at(25), Seen: at(30)},
+		"with a flipped bit":   {Stored: at(25), Seen: at(45)},
+	}
+	if lost := strings.Join(a.lostAfterRestore(misses), ", "); lost != "after the restores" {
+		t.Error(lost)
+	}
+}

@@ -48,7 +48,7 @@ func startControlPlane(p plan.Plan, programs []string, sidecars *actors.Options)
 		}
 	}
 	options.Flags = slices.Concat(bed.MTLSFlags, flags)
-	t := newTrial(options)
+	t := newTrial(bed.Start(options), options.Logs)
 	bed.ServeAsService(t.replicas)
 	for _, r := range t.replicas {
 		if p.Service == "scheduler" {

@@ -1,7 +1,6 @@
 package trial
 
 import (
-	"errors"
 	"fmt"
 	"log"
 	"math/rand/v2"
@@ -18,14 +17,17 @@ import (
 // play causes the faults of an episode, and returns when all have ended.
 func (t *trial) play(episode plan.Episode) {
 	first := append(t.those(func(s bed.Status) bool { return s.Leads }), t.replicas[0])[:1]
+	if episode.Story == plan.RestoredAfterGrowth {
+		first = t.replicas[:1]
+	}
 	cast := slices.Concat(first, t.others(first))
 	log.Printf("EPISODE %s with the roles %v", episode.Story, cast)
-	var copies []disk.Copy
-	for _, r := range t.replicas {
-		copies = append(copies, r.Volume.Copy())
+	if !t.isResized {
+		t.takeSnapshots(t.replicas...)
 	}
+	t.isResized = false
 	sideBySide(episode.Faults, func(planned plan.Fault) {
-		f := fault{trial: t, Fault: planned, copies: copies}
+		f := fault{trial: t, Fault: planned, isAlone: episode.IsUndisturbed}
 		for _, role := range f.Roles {
 			f.targets = append(f.targets, cast[role])
 		}
@@ -53,8 +55,41 @@ type fault struct {
 	*trial
 	plan.Fault
 	targets []*bed.Replica
-	// The volumes at the beginning of the episode.
-	copies []disk.Copy
+	// Its episode has no faults but those of its story.
+	isAlone bool
+}
+
+// last returns when the time of the fault is over.
+func (f fault) last() {
+	time.Sleep(f.For)
+	if f.AwaitsService {
+		f.awaitService()
+	}
+}
+
+// disturb excuses the replicas that the fault affects from serving, until the result is called.
+func (f fault) disturb() (end func()) {
+	affected := f.targets
+	switch f.Kind {
+	case plan.Snapshot, plan.SlowSyncs, plan.SlowService:
+		affected = nil
+	case plan.Idle, plan.FullVolume:
+		// One full volume makes the whole cluster refuse new jobs.
+		affected = f.replicas
+	}
+	count := func(change int) {
+		defer f.lock()()
+		for _, r := range affected {
+			f.availability.faults[r.Index] += change
+			f.availability.disturbed[r.Index] = time.Now()
+		}
+		// Placement removes a voter that stops in order, if the rest then tolerates more failures.
+		if f.Kind == plan.Stop && f.jobs == nil {
+			f.availability.areAllVoters = false
+		}
+	}
+	count(1)
+	return func() { count(-1) }
 }
 
 func (f fault) landed(format string, values ...any) {
@@ -63,14 +98,20 @@ func (f fault) landed(format string, values ...any) {
 }
 
 func (f fault) cause() {
+	defer f.disturb()()
 	switch f.Kind {
+	case plan.Snapshot:
+		f.takeSnapshots(f.targets...)
+		f.landed("%v", f.targets)
+	case plan.Idle, plan.SmallJobs, plan.LargeJobs:
+		f.changeLoad()
 	case plan.Partition:
 		f.partition()
 	case plan.Absence:
 		f.replaceCluster()
 	case plan.SlowService:
 		for _, r := range f.targets {
-			defer f.beginCondition(r, disk.Slow)()
+			defer f.delaySyncs(r, f.Sync)()
 		}
 		time.Sleep(f.For)
 		f.demandProgress()
@@ -79,9 +120,17 @@ func (f fault) cause() {
 	}
 }
 
-var conditions = map[plan.Kind]disk.Condition{
-	plan.SlowSyncs: disk.Slow, plan.FullVolume: disk.Full, plan.FailingSyncs: disk.FailingSyncs,
-	plan.DroppingSyncs: disk.DroppingSyncs, plan.FailingDisk: disk.Unreachable,
+func (f fault) changeLoad() {
+	switch {
+	case f.jobs == nil:
+	case f.Kind == plan.Idle:
+		f.jobs.Pause(f.For)
+		f.landed("the callers have paused")
+	default:
+		if stored := f.jobs.Burst(f.For, f.Kind == plan.LargeJobs); stored > 0 {
+			f.landed("%d jobs", stored)
+		}
+	}
 }
 
 func (f fault) strike(r *bed.Replica) {
@@ -104,7 +153,13 @@ func (f fault) strike(r *bed.Replica) {
 		endDelay := delayNextSync(r.Volume)
 		defer f.cutPower(r, disk.Scattered, random)()
 		endDelay()
-	case plan.SlowSyncs, plan.FullVolume, plan.FailingSyncs, plan.DroppingSyncs, plan.FailingDisk:
+	case plan.SlowSyncs:
+		defer f.delaySyncs(r, f.Sync)()
+	case plan.HangingSyncs:
+		defer f.delaySyncs(r, time.Hour)()
+	case plan.ReadOnlyVolume:
+		defer f.makeReadOnly(r)()
+	case plan.FullVolume, plan.FailingSyncs, plan.DroppingSyncs, plan.FailingDisk:
 		defer f.beginCondition(r, conditions[f.Kind])()
 	case plan.FlipAnywhere:
 		f.corrupted(r, r.Volume.FlipBit(isAnyFile, random))
@@ -119,7 +174,7 @@ func (f fault) strike(r *bed.Replica) {
 	default:
 		panic("no such fault of one replica: " + f.Kind)
 	}
-	time.Sleep(f.For)
+	f.last()
 }
 
 func (f fault) takeDown(r *bed.Replica, signal syscall.Signal) (end func()) {
@@ -140,30 +195,6 @@ func (f fault) shiftClock(r *bed.Replica) (end func()) {
 		}
 		r.ShiftClock(-jump)
 	}
-}
-
-func (f fault) beginCondition(r *bed.Replica, condition disk.Condition) (end func()) {
-	endCondition := r.Volume.Begin(condition)
-	return func() {
-		if hits := endCondition(); hits > 0 {
-			f.landed("%d calls of %s", hits, r)
-			if condition != disk.Slow && condition != disk.FailingSyncs {
-				f.noteHarm(r, torn)
-			}
-		}
-	}
-}
-
-// delayNextSync returns during a sync, unless the replica writes nothing.
-func delayNextSync(volume *disk.Volume) (end func() int) {
-	end = volume.Begin(disk.Slow)
-	_ = await(time.Second, func() error {
-		if volume.IsSyncing() {
-			return nil
-		}
-		return errors.New("no sync")
-	})
-	return end
 }
 
 func (f fault) cutPower(r *bed.Replica, fate disk.Fate, random *rand.Rand) (end func()) {
@@ -188,31 +219,6 @@ func (f fault) cutPower(r *bed.Replica, fate disk.Fate, random *rand.Rand) (end 
 	}
 }
 
-func (f fault) corrupted(r *bed.Replica, place string) {
-	if place != "" {
-		f.noteHarm(r, corrupted)
-		f.landed("%s: %s", r, place)
-	}
-}
-
-func (f fault) replaceFiles(r *bed.Replica, random *rand.Rand) (end func()) {
-	r.Signal(syscall.SIGKILL)
-	r.AwaitEnd()
-	r.Remount(func() {
-		files, what, h := f.copies[r.Index], "all files", rolledBack
-		switch f.Kind {
-		case plan.Wipe:
-			files, h = nil, wiped
-		case plan.MixedCopy:
-			files, what = mix(files, r.Volume.Copy(), random)
-		}
-		r.Volume.Restore(files)
-		f.noteHarm(r, h)
-		f.landed("%s: %s", r, what)
-	})
-	return r.Release
-}
-
 // partition cuts the targets off from all others or from only one, in both directions or in one.
 func (f fault) partition() {
 	others := f.others(f.targets)
@@ -231,7 +237,7 @@ func (f fault) partition() {
 	if len(f.replicas) > 1 {
 		f.landed("%v cannot reach %v", f.targets, others)
 	}
-	time.Sleep(f.For)
+	f.last()
 }
 
 func (f fault) replaceCluster() {
@@ -241,6 +247,7 @@ func (f fault) replaceCluster() {
 	f.update(func() {
 		f.account.isReplaced = true
 		f.account.loseMajority(time.Now())
+		f.account.beUnsafe(time.Now())
 	})
 	err := await(patience, func() error {
 		if leaders := f.those(func(s bed.Status) bool { return s.Leads }); len(leaders) > 0 {

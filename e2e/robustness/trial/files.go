@@ -13,6 +13,20 @@ import (
 	"robustness/jobs"
 )
 
+// snapshot is a copy of a replica's volume.
+type snapshot struct {
+	files disk.Copy
+	// It was taken before the cluster was resized, so it may name other voters.
+	isOfFormerSize bool
+}
+
+func (t *trial) takeSnapshots(of ...*bed.Replica) {
+	for _, r := range of {
+		taken := snapshot{r.Volume.Copy(), t.isResized}
+		t.update(func() { t.snapshots[r.Index] = taken })
+	}
+}
+
 func isAnyFile(string) bool { return true }
 
 func isDatabase(name string) bool {

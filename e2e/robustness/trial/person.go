@@ -54,7 +54,7 @@ func (t *trial) followAdvice(reachable []*bed.Replica) (failure error) {
 			failure = err
 			if advised := advice.FindStringSubmatch(bed.LastLine(output)); advised != nil && !hasFounded {
 				hasFounded = true
-				if _, err := t.repair(t.founder(advised[1], reachable), "--new-cluster"); err != nil {
+				if err := t.found(advised[1], reachable); err != nil {
 					return err
 				}
 			}
@@ -64,6 +64,20 @@ func (t *trial) followAdvice(reachable []*bed.Replica) (failure error) {
 		}
 	}
 	return failure
+}
+
+// found makes a new cluster on the named replica. That may only now find its own damage, and name a better one.
+func (t *trial) found(name string, reachable []*bed.Replica) (err error) {
+	for range reachable {
+		var output string
+		output, err = t.repair(t.founder(name, reachable), "--new-cluster")
+		advised := advice.FindStringSubmatch(bed.LastLine(output))
+		if err == nil || advised == nil {
+			break
+		}
+		name = advised[1]
+	}
+	return err
 }
 
 // forcePlacement restarts a replica with the flag that its log asks for, if no replica leads.

@@ -2,6 +2,8 @@
 package trial
 
 import (
+	"bytes"
+	"cmp"
 	"fmt"
 	"log"
 	"path/filepath"
@@ -38,19 +40,30 @@ type trial struct {
 	jobs *jobs.Load
 	// Fails unless the service takes a write.
 	probe func() error
+	// The last write of the load that has succeeded.
+	lastWrite func() jobs.Write
+	// The cluster was resized, and no episode has begun since.
+	isResized bool
 
-	mutex      sync.Mutex
-	result     Result
-	account    account
-	statuses   []bed.Status
-	partitions int
+	mutex        sync.Mutex
+	result       Result
+	account      account
+	availability availability
+	// When placement last had a leader while its disks were too slow for tables.
+	ledWithoutTables time.Time
+	snapshots        []snapshot
+	statuses         []bed.Status
+	partitions       int
 }
 
 // Run plays the plan, and writes logs and the volumes of a failure into the folder. See bed.Prepare for what it needs.
 func Run(p plan.Plan, programs []string, folder string) Result {
 	bed.Prepare()
-	t := start(p, programs, folder)
-	if err := await(patience, t.checkWhole); err != nil {
+	t, err := start(p, programs, folder)
+	if err == nil {
+		err = await(patience, t.checkWhole)
+	}
+	if err != nil {
 		t.violate("no start", "%v", err)
 	} else {
 		t.playAndJudge(p)
@@ -64,10 +77,11 @@ func Run(p plan.Plan, programs []string, folder string) Result {
 	return t.result
 }
 
-// newTrial starts the replicas, and watches their statuses.
-func newTrial(options bed.Options) *trial {
-	t := &trial{folder: options.Logs, replicas: bed.Start(options), statuses: make([]bed.Status, options.Replicas)}
-	t.result.Landed, t.account.stores = map[plan.Kind]int{}, make([]store, options.Replicas)
+// newTrial watches the statuses of the replicas.
+func newTrial(replicas []*bed.Replica, folder string) *trial {
+	t := &trial{folder: folder, replicas: replicas, statuses: make([]bed.Status, len(replicas)), snapshots: make([]snapshot, len(replicas))}
+	t.result.Landed, t.account.stores = map[plan.Kind]int{}, make([]store, len(replicas))
+	t.availability = newAvailability(len(replicas), schedulerRecovery, schedulerStall)
 	for _, r := range t.replicas {
 		go t.watch(r)
 	}
@@ -75,32 +89,44 @@ func newTrial(options bed.Options) *trial {
 	return t
 }
 
-func start(p plan.Plan, programs []string, folder string) *trial {
-	options := bed.Options{Service: p.Service, Replicas: p.Replicas, Prefix: "r", Programs: programs, Logs: folder}
+// start runs the replicas and their load, and resizes the cluster if the plan says so.
+func start(p plan.Plan, programs []string, folder string) (*trial, error) {
+	first, most := cmp.Or(p.FirstReplicas, p.Replicas), max(p.FirstReplicas, p.Replicas)
+	options := bed.Options{Service: p.Service, Replicas: most, Absent: most - first, Prefix: "r", Programs: programs, Logs: folder}
 	if p.Service == "scheduler" {
 		options.Flags = []string{fmt.Sprint("--etcd-snapshot-count=", p.SnapshotCount)}
 	}
-	t := newTrial(options)
+	all := bed.Start(options)
+	t := newTrial(all[:p.Replicas], folder)
 	var connections []*grpc.ClientConn
 	for _, r := range t.replicas {
 		connections = append(connections, r.Dial())
 	}
 	if p.Service == "scheduler" {
 		t.jobs = jobs.Start(connections)
-		t.probe = t.jobs.Probe
+		t.probe, t.lastWrite = t.jobs.Probe, t.jobs.Ledger.LastWrite
 	} else {
-		t.probe = hosts.Start(connections).Probe
+		load := hosts.Start(connections)
+		t.probe, t.lastWrite = load.Probe, func() jobs.Write { return jobs.Write{Began: load.LastChange(), Ended: load.LastChange()} }
+		t.update(func() { t.availability = newAvailability(p.Replicas, placementRecovery, placementRecovery) })
 	}
-	return t
+	if first == p.Replicas {
+		return t, nil
+	}
+	return t, t.resize(all, first)
 }
 
 func (t *trial) playAndJudge(p plan.Plan) {
 	if t.jobs != nil && p.HasLargeJobs {
 		t.jobs.AddLargeJobs()
 	}
+	t.update(func() { t.availability.areAllVoters = true })
+	faultsEnded := make(chan struct{})
+	go t.watchService(faultsEnded)
 	for _, episode := range p.Episodes {
 		t.play(episode)
 	}
+	close(faultsEnded)
 	isWhole := t.recovers()
 	if isWhole {
 		// This shows damage that caches have hidden, and a repair that was not durable.
@@ -113,6 +139,39 @@ func (t *trial) playAndJudge(p plan.Plan) {
 		}
 		t.judgeJobs()
 	}
+	t.judgeAlarms()
+}
+
+// judgeAlarms fails if a replica has taken itself out for a loss of entries that cannot have happened.
+func (t *trial) judgeAlarms() {
+	known := t.known()
+	if known.isLossAnnounced {
+		// A person's new cluster replaces sound replicas too.
+		return
+	}
+	for _, r := range t.replicas {
+		hasStopped := r.HasLogged("replaced: ") || r.HasLogged("gone on without this store")
+		if hasStopped && known.stores[r.Index].damages == 0 && known.mayLoseSince().IsZero() {
+			t.violate("false alarm", "%s has stopped as replaced, although a majority had all entries", r)
+		}
+	}
+}
+
+// compareReplicas fails unless the stores of all replicas have the same jobs.
+func (t *trial) compareReplicas() error {
+	var first []byte
+	for _, r := range t.replicas {
+		backup, err := r.Backup()
+		if err != nil {
+			return err
+		}
+		if first == nil {
+			first = backup
+		} else if !bytes.Equal(backup, first) {
+			return fmt.Errorf("%s and %s have different jobs, of %d and %d bytes%s", t.replicas[0], r, len(first), len(backup), t.describe())
+		}
+	}
+	return nil
 }
 
 func (t *trial) finishJobs() {
@@ -122,10 +181,16 @@ func (t *trial) finishJobs() {
 	}
 	if err := await(patience, t.jobs.Finish); err != nil {
 		t.violate("no recovery", "the jobs cannot be read: %v", err)
-	} else if t.known().mayLoseSince().IsZero() {
+		return
+	}
+	if t.known().mayLoseSince().IsZero() {
 		if err := await(patience, t.jobs.Deliveries.Check); err != nil {
 			t.violate("no delivery", "%v", err)
 		}
+	}
+	// A backup fails on a flipped bit, until the replica's own search has found it and the store is repaired.
+	if err := await(patience, t.compareReplicas); err != nil {
+		t.violate("replicas differ", "%v", err)
 	}
 }
 
@@ -133,6 +198,9 @@ func (t *trial) judgeJobs() {
 	known, loss, all := t.known(), t.jobs.Ledger.Loss(), len(t.jobs.Ledger.Acknowledged())
 	if err := known.judge(loss); err != nil {
 		t.violate("lost jobs", "%d of %d, %v", len(loss.Names), all, err)
+	}
+	if lost := known.lostAfterRestore(t.jobs.Ledger.Misses()); len(lost) > 0 {
+		t.violate("lost new jobs", "%d from %s on, which were acknowledged after the last restore", len(lost), lost[0])
 	}
 	until := known.mayLoseSince()
 	if until.IsZero() {

@@ -15,15 +15,15 @@ e2e::tests! {
     ],
 }
 
-/// Each story and size with the scheduler, and three seeds with placement. Release e7fe1923 fails most of them.
-const SEEDS: &str = "1,8,13,16,17,21,26,30,39,44,48,275,302,105128025";
+/// Each story once, and further slow elections and restores, also of placement. Release 76402e02 fails most from 10 on.
+const SEEDS: &str = "0..15,27,55,72";
 
 /// Long calls, reminders and deactivations with each release of the sidecar, in placement and in the scheduler. With
 /// release 76402e02, each of them runs actors twice.
 const ACTOR_SEEDS: &str = "1,681964414,681964424,681964430";
 
 fn the_scheduler_and_placement_recover_from_overlapping_faults() -> Result<()> {
-    check(&Cache::of_user()?, &["-seeds", SEEDS])
+    check(&Cache::of_user()?, &["-seeds", SEEDS, "-parallel", "6"])
 }
 
 fn an_actor_has_one_owner_while_hosts_change_during_long_calls() -> Result<()> {
