@@ -189,13 +189,16 @@ pub struct Environment {
     pub identity: IdentityEnvironment,
     pub host_ip: Option<String>,
     pub restart: Restart,
+    /// The index of the last entry that was synced to the store before that restart, if it is known.
+    pub synced: Option<u64>,
 }
 
 impl Environment {
     pub fn read() -> Self {
         let host_ip = std::env::var("DAPR_HOST_IP").ok().filter(|value| !value.is_empty());
         let restart = Restart::parse(&std::env::var(Restart::VARIABLE).unwrap_or_default());
-        Self { identity: IdentityEnvironment::read(), host_ip, restart }
+        let synced = std::env::var(Restart::SYNCED).ok().and_then(|index| index.parse().ok());
+        Self { identity: IdentityEnvironment::read(), host_ip, restart, synced }
     }
 }
 
@@ -251,6 +254,8 @@ pub struct Config {
     pub root_allowed: bool,
     /// Why the process has started again, if it has.
     pub restart: Restart,
+    /// The index of the last entry that was synced to the store before that restart, if it is known.
+    pub synced: Option<u64>,
 }
 
 /// Settings of actor placement.
@@ -328,6 +333,7 @@ impl Args {
             cli_address: self.store.etcd_client_listen_address,
             cli_port: self.store.etcd_client_port,
             restart: environment.restart.clone(),
+            synced: environment.synced,
             listen: self.listen,
             serve_backlog: self.serve_backlog,
             port: self.port,

@@ -50,7 +50,7 @@ use actor_placement::Placement;
 use grpc_server::Admission;
 use identity::PeerRule;
 use identity::server::Incoming;
-use raft::{Credentials, Faults, Node, PeerService};
+use raft::{Credentials, Faults, Node, Origin, PeerService};
 use runtime::health::{Health, Target};
 use runtime::metrics::Registry;
 use runtime::{BoxError, CancellationToken, TaskError, TaskSet, admin};
@@ -113,6 +113,7 @@ pub struct Scheduler {
     pub placement: Placement,
     serving: Arc<Target>,
     faults: Faults,
+    origin: Origin,
 }
 
 /// Runs the scheduler until a signal arrives or a task fails. If the store has failed or is being repaired, the process
@@ -120,13 +121,13 @@ pub struct Scheduler {
 pub async fn run(config: Config) -> Result<(), BoxError> {
     tracing::info!("Starting Dapr Scheduler Service -- version {} -- commit {}", runtime::VERSION, runtime::commit());
     runtime::refuse_root(config.root_allowed)?;
-    let kube = config.kube.clone();
+    let (kube, synced_before) = (config.kube.clone(), config.synced);
     let limit =
         if kube.is_some() { SHUTDOWN_TIMEOUT + replica::scaling::OTHERS_LEAVE_TIMEOUT } else { SHUTDOWN_TIMEOUT };
     let has_pod_address = kube.is_some() && config.broadcast.given.is_none();
     let address = if has_pod_address { AddressFate::Vanishes } else { AddressFate::Stays };
     let started = start(config).await.map_err(|error| fatal(&error))?;
-    let Scheduler { tasks, node, hub, placement, serving, faults, .. } = started;
+    let Scheduler { tasks, node, hub, placement, serving, faults, origin, .. } = started;
     let (leaving, is_stopped) = (node.clone(), &AtomicBool::new(false));
     let leave = async move {
         is_stopped.store(true, Ordering::Relaxed);
@@ -142,7 +143,9 @@ pub async fn run(config: Config) -> Result<(), BoxError> {
     let Some(restart) = restart_after(&error, &faults).filter(|_| !is_stopped.load(Ordering::Relaxed)) else {
         return Err(error.into());
     };
-    Err(format!("cannot start again, although {restart}: {}", restart.exec()).into())
+    // A stand-in has not used the store, so what the process before it knew still holds.
+    let synced = if origin == Origin::StandIn { synced_before } else { node.synced() };
+    Err(format!("cannot start again, although {restart}: {}", restart.exec(synced)).into())
 }
 
 /// Returns the reason to restart the process in place, if a task has ended because of the store. Otherwise `None`.
@@ -215,7 +218,7 @@ async fn start_tasks(config: Config) -> Result<Scheduler, BoxError> {
     let server = SidecarServer::new(service.with_sidecars(sidecars), placing, config.store.max_job_size);
     tasks.spawn("scheduler.grpc", |stop| serve_sidecars((listener, admission), server, peers, serving.clone(), stop));
     let Replica { node, faults, .. } = replica;
-    Ok(Scheduler { tasks, address, health_address, node, jobs, hub: hub_handle, placement, serving, faults })
+    Ok(Scheduler { tasks, address, health_address, node, jobs, hub: hub_handle, placement, serving, faults, origin })
 }
 
 /// Wraps a startup error in upstream's wording. Upstream's tests wait for this text, and for the texts in [`listen`].

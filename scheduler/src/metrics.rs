@@ -79,6 +79,7 @@ pub struct Metrics {
     leader: Gauge,
     voters: Gauge,
     missing_voters: Gauge,
+    lag_seconds: Gauge,
     /// 1 while the jobs of upstream's scheduler cannot be taken over.
     pub takeover_blocked: Gauge,
     pub parked: Counter,
@@ -109,6 +110,7 @@ impl Metrics {
             leader: Gauge::default(),
             voters: Gauge::default(),
             missing_voters: Gauge::default(),
+            lag_seconds: Gauge::default(),
             takeover_blocked: Gauge::default(),
             parked: Counter::default(),
             format: Gauge::default(),
@@ -135,6 +137,8 @@ impl Metrics {
         r.register("raft_voters", "Raft members with a vote", metrics.voters.clone());
         let help = "On the leader, listed replicas that have no vote or do not answer";
         r.register("raft_missing_voters", help, metrics.missing_voters.clone());
+        let help = "On the leader, the age of the first committed entry that an answering replica lacks";
+        r.register("raft_replication_lag_seconds", help, metrics.lag_seconds.clone());
         let help = "1 if the jobs of upstream's scheduler cannot be taken over";
         r.register("takeover_blocked", help, metrics.takeover_blocked.clone());
         r.register("parked_jobs", "Jobs whose schedule cannot be read any more", metrics.parked.clone());
@@ -168,6 +172,7 @@ impl Metrics {
     pub fn count_voters(&self, status: &raft::Status) {
         self.voters.set(i64::try_from(status.voters).unwrap_or(i64::MAX));
         self.missing_voters.set(i64::try_from(status.missing.len()).unwrap_or(i64::MAX));
+        self.lag_seconds.set(i64::try_from(status.lag_seconds).unwrap_or(i64::MAX));
     }
 
     pub fn report_store(&self, format: u32, omitted: u64, almost_full: usize) {

@@ -236,6 +236,13 @@ groups:
     annotations:
       summary: "The disk of {{ $labels.pod }} is so slow that it may delay actors and elections."
       runbook_url: docs/monitoring.md#daprplacementdiskslow
+  - alert: DaprPlacementReplicaLags
+    expr: max(dapr_placement_raft_replication_lag_seconds) > 15
+    for: 5m
+    labels: {severity: warning}
+    annotations:
+      summary: "One of placement's replicas is {{ $value }} s behind the leader. If another one stops, actors wait for it."
+      runbook_url: docs/monitoring.md#daprplacementreplicalags
   - alert: DaprPlacementLogGrows
     expr: dapr_placement_raft_log_entries > 10000 or dapr_placement_raft_log_bytes > 700e6
     for: 10m
@@ -344,7 +351,7 @@ groups:
     for: 5m
     labels: {severity: warning}
     annotations:
-      summary: "The disk of {{ $labels.pod }} reports errors. The replica waits for it."
+      summary: "The disk of {{ $labels.pod }} reports errors. If they last, delete the pod but keep its volume claim."
       runbook_url: docs/monitoring.md#daprschedulerdiskfails
   - alert: DaprSchedulerDiskSlow
     expr: histogram_quantile(0.99, sum by (pod, le) (rate(dapr_scheduler_raft_append_seconds_bucket[5m]))) > 0.25
@@ -353,6 +360,13 @@ groups:
     annotations:
       summary: "The disk of {{ $labels.pod }} is so slow that it may delay jobs and elections."
       runbook_url: docs/monitoring.md#daprschedulerdiskslow
+  - alert: DaprSchedulerReplicaLags
+    expr: max(dapr_scheduler_raft_replication_lag_seconds) > 15
+    for: 5m
+    labels: {severity: warning}
+    annotations:
+      summary: "One of the scheduler's replicas is {{ $value }} s behind the leader. If another one stops, jobs wait for it."
+      runbook_url: docs/monitoring.md#daprschedulerreplicalags
   - alert: DaprSchedulerVolumeAlmostFull
     expr: dapr_scheduler_volume_used_bytes / dapr_scheduler_volume_size_bytes > 0.8
     for: 10m

@@ -411,6 +411,7 @@ impl Hub {
         metrics.lease_age.set(self.local.lease_age(now).as_secs_f64());
         let status = self.context.consensus.node().status();
         metrics.replication_lag.set(status.lag);
+        metrics.lag_seconds.set(status.lag_seconds);
         metrics.log_entries.set(status.log);
         metrics.quorum.set(i64::from(status.quorum));
         metrics.voters.set(gauge(status.voters));

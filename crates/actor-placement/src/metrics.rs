@@ -107,6 +107,7 @@ pub struct Metrics {
     pub pauses: Counter,
     pub leader_changes: Counter,
     pub replication_lag: Gauge<u64, AtomicU64>,
+    pub lag_seconds: Gauge<u64, AtomicU64>,
     pub log_entries: Gauge<u64, AtomicU64>,
     pub quorum: Gauge,
     pub voters: Gauge,
@@ -167,6 +168,7 @@ impl Metrics {
             pauses: Counter::default(),
             leader_changes: Counter::default(),
             replication_lag: Gauge::default(),
+            lag_seconds: Gauge::default(),
             log_entries: Gauge::default(),
             quorum: Gauge::default(),
             voters: Gauge::default(),
@@ -220,6 +222,8 @@ impl Metrics {
 
     fn register_raft(&self, r: &mut Registry) {
         r.register("raft_replication_lag", "Log entries that the slowest member lacks", self.replication_lag.clone());
+        let lag = "On the leader, the age of the first committed entry that an answering replica lacks";
+        r.register("raft_replication_lag_seconds", lag, self.lag_seconds.clone());
         r.register("raft_log_entries", "Entries in the log of this replica", self.log_entries.clone());
         r.register("raft_quorum", "1 if a majority is reachable", self.quorum.clone());
         r.register("raft_voters", "Raft members with a vote", self.voters.clone());

@@ -103,7 +103,7 @@ pub use transport::server::{bind, serve};
 pub use transport::service::PeerService;
 pub use transport::uplink::{Follower, Uplink, UplinkTask};
 pub use transport::{Channels, Transport, peer_address};
-pub use types::{ClusterId, Entry, LogId, Member, NodeId, Record, StorageError, Types, Vote, Work};
+pub use types::{ClusterId, Entry, LogId, Member, NodeId, Record, StorageError, Term, Types, Vote, Work};
 
 /// Length of the leader's lease: how long it may act after *sending* a message that a majority has acknowledged. It is
 /// shorter than [`VOTER_LEASE`], so it expires before another leader can be elected.

@@ -16,8 +16,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::StreamExt as _;
-use futures::stream::FuturesUnordered;
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::errors::{ClientWriteError, RaftError};
 use runtime::BoxError;
@@ -27,7 +25,6 @@ use tokio::time::Instant;
 use tonic::Status as Refusal;
 
 use crate::MAX_RECORD;
-use crate::core::majority;
 use crate::election::liveness::Liveness;
 use crate::election::write_gate::WriteGate;
 use crate::log::store::{Origin, Store};
@@ -197,29 +194,6 @@ impl Node {
         members.voter_ids().filter_map(|id| Some((id, members.get_node(&id)?.clone()))).collect()
     }
 
-    /// Whether a majority of the voters, this node included, answers and follows no leader.
-    pub(crate) async fn majority_lacks_leader(&self) -> bool {
-        if self.liveness().follows_leader() {
-            return false;
-        }
-        let (me, metrics) = (self.number(), self.metrics());
-        let configs = metrics.membership_config.membership().get_joint_config();
-        let mut leaderless = BTreeSet::from([me]);
-        let ask = |(id, member): (NodeId, Member)| async move {
-            let state = self.peers.probe_node(id, &member).await?;
-            (!state.leads && state.leader.is_none()).then_some(id)
-        };
-        let others = self.voters().into_iter().filter(|(id, _)| *id != me);
-        let mut answers: FuturesUnordered<_> = others.map(ask).collect();
-        loop {
-            if configs.iter().all(|voters| voters.intersection(&leaderless).count() >= majority(voters.len())) {
-                return true;
-            }
-            let Some(answer) = answers.next().await else { return false };
-            leaderless.extend(answer);
-        }
-    }
-
     /// Sleeps for at most `interval`. The wake-up is aligned with this node's other periodic checks, which saves CPU in
     /// an idle process.
     pub async fn tick(&self, interval: Duration) {
@@ -228,11 +202,6 @@ impl Node {
 
     pub(crate) fn is_stopping(&self) -> bool {
         self.gate().is_shut()
-    }
-
-    /// Whether this node may become the leader.
-    pub(crate) fn is_eligible(&self) -> bool {
-        !self.is_stopping() && !self.store().is_torn() && self.peers.check_store().is_ok()
     }
 
     /// Bootstraps a cluster with only this node, which others can join.

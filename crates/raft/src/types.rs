@@ -4,6 +4,7 @@ use std::fmt;
 
 use bytes::Bytes;
 use openraft::type_config::alias;
+use openraft::vote::RaftTerm;
 
 use crate::async_runtime::Runtime;
 use crate::async_runtime::random::random_id;
@@ -25,6 +26,41 @@ pub type Entry = alias::EntryOf<Types>;
 pub type Membership = alias::MembershipOf<Types>;
 /// A cluster configuration, with the id of the log entry that introduced it.
 pub type StoredMembership = alias::StoredMembershipOf<Types>;
+
+/// A Raft term. Each election raises it by a random step, so that no log id is issued twice.
+///
+/// A member whose volume was restored has forgotten the terms in which it led. With steps of 1 it would soon lead in one of
+/// them again, and write different entries under the same ids. No member could then tell the two logs apart.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Term(pub u64);
+
+impl Term {
+    /// The largest step. A forgotten term is hit with a chance of 1 in 16 million, and half a billion elections still give
+    /// a number that JSON readers keep exact.
+    const MAX_STEP: u64 = 1 << 24;
+}
+
+impl RaftTerm for Term {
+    fn next(&self) -> Self {
+        Self(self.0.saturating_add(1 + random_id() % Self::MAX_STEP))
+    }
+
+    fn as_u64(&self) -> Option<u64> {
+        Some(self.0)
+    }
+}
+
+impl From<u64> for Term {
+    fn from(term: u64) -> Self {
+        Self(term)
+    }
+}
+
+impl fmt::Display for Term {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
 
 /// A storage operation whose duration, including fsync, is reported to [`Store::when_done`](crate::Store::when_done).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -75,6 +111,7 @@ openraft::declare_raft_types!(
         R = (),
         NodeId = NodeId,
         Node = Member,
+        Term = Term,
         AsyncRuntime = Runtime,
 );
 

@@ -111,8 +111,8 @@ enum Fault {
     EveryDiskLost,
     /// A follower's clock stands still while it is suspended.
     StandingClock,
-    /// One namespace writes a record for each change, without waiting for its rounds.
-    Flood,
+    /// The changes of one namespace keep all disks busy.
+    SaturatedDisks,
     /// The lease is off where it is needed.
     NoLease,
     /// Leased hosts are held for less time than their timer needs.

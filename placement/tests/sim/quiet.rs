@@ -45,6 +45,6 @@ fn a_greedy_namespace_does_not_delay_another_one() {
 
 #[test]
 #[ignore = "searches many seeds: run `make sim`"]
-fn a_namespace_that_writes_without_waiting_for_its_rounds_is_noticed() {
-    catches("quiet", (Fault::Flood, Chaos::Greed), 5);
+fn a_namespace_that_saturates_the_disks_is_noticed() {
+    catches("quiet", (Fault::SaturatedDisks, Chaos::Greed), 5);
 }

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use actor_placement::clock::Clock;
 use actor_placement::consensus::{Leadership, node_id};
-use actor_placement::core::{Bounds, LedgerRecord, Settings};
+use actor_placement::core::{Bounds, Settings};
 use actor_placement::grpc::{PlacementService, ServiceOptions};
 use actor_placement::hub::{Gate, Hub, HubHandle, HubOptions, HubParts, Input};
-use actor_placement::ledgers::{Ledgers, NamespaceRecord};
+use actor_placement::ledgers::Ledgers;
 use actor_placement::link::LinksTask;
 use actor_placement::metrics::Metrics;
 use futures::FutureExt as _;
@@ -197,15 +197,6 @@ impl Process {
                 drop(reports.send(Report::Led(index, leadership.borrow_and_update().is_leading())));
             }
         });
-    }
-
-    /// Writes more records without effect than the disks can take, although many share one write.
-    pub fn flood(&mut self) {
-        for _ in 0..60 {
-            let (replica, record) = (self.replica.clone(), LedgerRecord::Settled { version: 0 });
-            let record = NamespaceRecord { namespace: "other".into(), record };
-            self.tasks.spawn(async move { drop(replica.consensus().propose(record).await) });
-        }
     }
 
     /// Stops in order, as after SIGTERM: hands over leadership, and its vote if possible. Then reports that the process

@@ -32,6 +32,8 @@ pub enum Restart {
 
 impl Restart {
     pub const VARIABLE: &str = "DAPRCP_SCHEDULER_RESTART";
+    /// The variable that passes on the index of the last entry that was synced to the store. See [`raft::Store::reopen`].
+    pub const SYNCED: &str = "DAPRCP_SCHEDULER_RESTART_SYNCED";
 
     /// The restart that should follow the failure of a task. `None` if the store has no fault, and so is not the cause.
     pub fn after(faults: &Faults) -> Option<Self> {
@@ -51,7 +53,7 @@ impl Restart {
     }
 
     /// Replaces the process with a new instance that has the same arguments. Returns only if that fails.
-    pub fn exec(&self) -> io::Error {
+    pub fn exec(&self, synced: Option<u64>) -> io::Error {
         tracing::info!(reason = %self, "starting again");
         runtime::logging::flush();
         let mut args = env::args_os();
@@ -61,6 +63,7 @@ impl Restart {
                 .arg0(name)
                 .args(args)
                 .env(Self::VARIABLE, self.to_string().replace('\0', ""))
+                .env(Self::SYNCED, synced.map(|index| index.to_string()).unwrap_or_default())
                 .exec(),
             Err(error) => error,
         }

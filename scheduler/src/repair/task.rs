@@ -16,7 +16,7 @@ use tokio::time::{Instant, timeout};
 use super::service::Call;
 use super::{Restart, disk, files, salvage, verify};
 use crate::core::Room;
-use crate::core::cluster::recovery::{Situation, Step};
+use crate::core::cluster::recovery::{REMOUNT, Situation, Step};
 use crate::hub::HubHandle;
 use crate::replica::Replica;
 use crate::replica::stopping::{self, AddressFate};
@@ -130,7 +130,9 @@ impl RepairTask {
         match health {
             Health::Sound | Health::Torn => {}
             Health::Full => tracing::error!("the volume is full: this replica waits for space"),
-            Health::Unavailable => tracing::error!(error = what, "the disk reports errors: this replica waits for it"),
+            Health::Unavailable => {
+                tracing::error!(error = what, advice = REMOUNT, "the disk reports errors: this replica waits for it");
+            }
             Health::Damaged | Health::LostEntries => tracing::error!(damage = what, "the store is damaged"),
             Health::Replaced => tracing::error!(reason = what, "the other replicas have gone on without this store"),
         }

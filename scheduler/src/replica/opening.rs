@@ -49,6 +49,12 @@ fn unusable(folder: &Path, error: &io::Error) -> String {
     format!("cannot write to the data folder {}: {error}{advice}", folder.display())
 }
 
+/// Whether the folder is on a read-only mount, or would be created on one.
+fn is_read_only(folder: &Path) -> bool {
+    let mount = folder.ancestors().find_map(|folder| rustix::fs::statvfs(Path::new(".").join(folder)).ok());
+    mount.is_some_and(|mount| mount.f_flag.contains(rustix::fs::StatVfsMountFlags::RDONLY))
+}
+
 impl Opening<'_> {
     pub async fn open(&self) -> Result<Opened, BoxError> {
         let faults = Faults::default();
@@ -75,6 +81,10 @@ impl Opening<'_> {
             }
             unusable(&self.config.store.folder, &error)
         };
+        // Without a store, a read-only folder is a wrong setting, and not the result of a disk's errors.
+        if is_read_only(&self.config.store.folder) && file.try_exists().is_ok_and(|exists| !exists) {
+            return Err(unusable(&self.config.store.folder, &io::ErrorKind::ReadOnlyFilesystem.into()).into());
+        }
         let origin = repair::prepare(file, &self.config.restart).map_err(in_folder)?;
         takeover::set_aside_if_outdated(file, &upstream).map_err(in_folder)?;
         if origin == Origin::Own && !file.try_exists().map_err(in_folder)? {
@@ -87,7 +97,7 @@ impl Opening<'_> {
             return Err(what.into());
         }
         let last_write = clock_skew::last_write(file);
-        let opened = Store::verify_file(file).and_then(|()| Store::open(Some(file)));
+        let opened = Store::verify_file(file).and_then(|()| Store::reopen(file, self.config.synced));
         let store = opened.inspect_err(|error| error.note_in(faults))?.watched_by(faults.clone());
         store.admit(ReplicatedState::NEWEST_FORMAT)?;
         if store.format() < FORMAT_2 {

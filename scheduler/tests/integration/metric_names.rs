@@ -23,6 +23,7 @@ fn streams_limits_and_the_store_have_upstreams_names() {
         r#"dapr_scheduler_concurrency_throttled_total{concurrency_key="type"} 6"#,
         "dapr_scheduler_raft_voters 0",
         "dapr_scheduler_raft_missing_voters 0",
+        "dapr_scheduler_raft_replication_lag_seconds 0",
         "dapr_scheduler_takeover_omitted_jobs 0",
         "dapr_scheduler_app_quotas_almost_used 0",
         "etcd_server_has_leader 0",
@@ -86,6 +87,8 @@ fn each_new_leader_is_counted_once_and_a_lost_one_is_missing() {
             missing: Vec::new(),
             quorum,
             lag: 0,
+            lag_seconds: 0,
+            slowest: None,
             log: 0,
             abstains: false,
         };

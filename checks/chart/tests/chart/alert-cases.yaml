@@ -190,6 +190,12 @@ DaprPlacementDiskSlow:
     dapr_placement_raft_append_seconds_bucket{pod="a",le="+Inf"}: 0+1000x30
     dapr_placement_raft_append_seconds_bucket{pod="b",le="0.512"}: 0x30
     dapr_placement_raft_append_seconds_bucket{pod="b",le="+Inf"}: 3x30
+DaprPlacementReplicaLags:
+- series: {'dapr_placement_raft_replication_lag_seconds{pod="a"}': 0 40x9, 'dapr_placement_raft_replication_lag_seconds{pod="b"}': 0x9}
+  fires: 6
+  value: '40'
+# A replica that catches up after a restart, and then stays one slow sync behind.
+- series: {dapr_placement_raft_replication_lag_seconds: 200x3 5x25}
 DaprPlacementLogGrows:
 - {series: {'dapr_placement_raft_log_entries{pod="a"}': 10000+100x20}, fires: 11, labels: {pod: a}}
 - {series: {'dapr_placement_raft_log_bytes{pod="a"}': 700000000+100x20}, fires: 11, labels: {pod: a}}
@@ -291,6 +297,12 @@ DaprSchedulerDiskSlow:
     dapr_scheduler_raft_append_seconds_bucket{pod="a",le="0.128"}: 0+995x30
     dapr_scheduler_raft_append_seconds_bucket{pod="a",le="0.512"}: 0+1000x30
     dapr_scheduler_raft_append_seconds_bucket{pod="a",le="+Inf"}: 0+1000x30
+DaprSchedulerReplicaLags:
+- series: {'dapr_scheduler_raft_replication_lag_seconds{pod="a"}': 0 40x9, 'dapr_scheduler_raft_replication_lag_seconds{pod="b"}': 0x9}
+  fires: 6
+  value: '40'
+# A replica that catches up after a restart, and then stays one slow sync behind.
+- series: {dapr_scheduler_raft_replication_lag_seconds: 200x3 5x25}
 DaprSchedulerVolumeAlmostFull:
 - series:
     dapr_scheduler_volume_used_bytes{pod="a"}: 80 85x20

@@ -12,7 +12,7 @@ pub enum Health {
     Torn,
     /// The volume is full. The store stays closed until there is free space.
     Full,
-    /// The disk reports I/O errors, which may be transient.
+    /// The disk reports I/O errors, or has become read-only. That may pass, at the latest when it is mounted again.
     Unavailable,
     /// A file has wrong content, or stays unreadable on a disk that works.
     Damaged,

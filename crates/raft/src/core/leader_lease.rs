@@ -5,13 +5,18 @@
 //! The exception is a leadership transfer, which the leader itself starts.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use crate::NodeId;
 
 /// Time since the process started.
 pub type Moment = Duration;
+
+/// The commit index is sampled at most this often, which is the precision of a member's lag.
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
+/// Number of samples that are kept. A lag of more than ten minutes may thus be reported as ten minutes.
+const MAX_SAMPLES: usize = 600;
 
 /// What each member has acknowledged to the leader in the current term: the send time of the last message that it
 /// accepted, and its match index.
@@ -23,6 +28,8 @@ pub struct Acknowledgements {
     /// same index, the one that replied first compares as greater.
     matched: BTreeMap<NodeId, (u64, Reverse<u64>)>,
     answers: u64,
+    /// Samples of the leader's commit index with their times, oldest first.
+    commits: VecDeque<(u64, Moment)>,
 }
 
 impl Acknowledgements {
@@ -33,9 +40,7 @@ impl Acknowledgements {
             return;
         }
         if term > self.term {
-            self.term = term;
-            self.sent.clear();
-            self.matched.clear();
+            *self = Self { term, ..Self::default() };
         }
         let last = self.sent.entry(by).or_default();
         *last = sent.max(*last);
@@ -49,6 +54,29 @@ impl Acknowledgements {
             let answer = (index, Reverse(self.answers));
             self.matched.entry(by).and_modify(|last| *last = answer.max(*last)).or_insert(answer);
         }
+    }
+
+    /// Records that the entries up to `index` were committed at the time `at`.
+    pub fn committed(&mut self, term: u64, index: u64, at: Moment) {
+        if term == self.term && self.commits.back().is_none_or(|last| last.0 < index && last.1 + SAMPLE_INTERVAL <= at)
+        {
+            self.commits.push_back((index, at));
+        }
+        if self.commits.len() > MAX_SAMPLES {
+            self.commits.pop_front();
+        }
+    }
+
+    /// Returns the member that is furthest behind, and how old the first committed entry that it lacks was at its last
+    /// answer. Only members count that accepted a message sent at `since` or later.
+    pub fn slowest(&self, since: Moment) -> Option<(NodeId, Duration)> {
+        let lag = |member| {
+            let matched = self.matched(self.term, member);
+            let (_, committed) =
+                self.commits.get(self.commits.partition_point(|(index, _)| Some(*index) <= matched))?;
+            Some((member, self.sent.get(&member)?.saturating_sub(*committed)))
+        };
+        self.since(since).filter_map(lag).max_by_key(|(_, lag)| *lag)
     }
 
     /// Returns the match index of the member `by` in `term`: the last entry that it has acknowledged.
@@ -103,6 +131,21 @@ mod tests {
             acknowledgements.accepted(3, *member, at(*sent));
         }
         acknowledgements
+    }
+
+    #[test]
+    fn a_member_lags_by_the_age_of_the_first_entry_that_it_lacks_and_only_while_it_answers() {
+        let mut acknowledgements = acknowledged(&[(2, 9000), (3, 9000), (4, 8000)]);
+        for second in 0..9 {
+            acknowledgements.committed(3, 10 * second, at(1000 * second));
+        }
+        for (member, index) in [(2, 80), (3, 55), (4, 15)] {
+            acknowledgements.matches(3, member, index);
+        }
+        assert_eq!(acknowledgements.slowest(at(0)), Some((4, at(6000))));
+        assert_eq!(acknowledgements.slowest(at(8500)), Some((3, at(3000))));
+        acknowledgements.matches(3, 3, 80);
+        assert_eq!(acknowledgements.slowest(at(8500)), None);
     }
 
     fn voters(of: &[NodeId]) -> BTreeSet<NodeId> {

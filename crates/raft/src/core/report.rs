@@ -56,6 +56,8 @@ pub struct Report {
     pub holdings: Option<Holdings>,
     /// Whether the store's cluster has been replaced by another one.
     pub is_outdated: bool,
+    /// Whether the member's log differs so much from that of the asking member that neither would elect the other.
+    pub has_other_history: bool,
 }
 
 impl fmt::Display for Report {

@@ -19,8 +19,7 @@ use crate::types::{Contact, Metrics};
 
 /// Interval of checks whether the leader is lost.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
-/// Delay between the candidacies of two consecutive members. The later one has the higher node id, so openraft ranks
-/// its vote higher if the earlier one is still a candidate.
+/// Delay between the candidacies of two consecutive members. It is enough for the earlier one to get the vote of the later.
 const DELAY_PER_MEMBER: Duration = Duration::from_millis(300);
 
 /// Makes this node a candidate when its leader is lost. For services that need a new leader sooner than openraft
@@ -51,14 +50,14 @@ impl CampaignTask {
             let metrics = self.node.metrics();
             if stood != Some(metrics.vote)
                 && self.has_turn(&metrics).await?
-                && self.node.majority_lacks_leader().await
+                && self.node.could_win().await
                 // Checked last, because this node may grant a vote while it waits for the answers.
                 && let Ok(_standing) = self.node.liveness().ballot().try_write()
                 && self.may_vote().await?
                 && self.node.is_eligible()
             {
                 stood = Some(metrics.vote);
-                tracing::info!(term = metrics.current_term, "the leader is lost; this node stands for election");
+                tracing::info!(term = metrics.current_term.0, "the leader is lost; this node stands for election");
                 self.node.raft().trigger().elect(false).await?;
             }
             // Polls, because no event signals a lost leader. No election is due before the lease has expired.
@@ -132,7 +131,7 @@ mod tests {
 
     #[test]
     fn voters_stand_one_after_another_for_a_lost_leader() {
-        assert_eq!(delays(Vote::new_committed(3, 20)), [Some(0), None, Some(300), Some(600), None]);
-        assert_eq!(delays(Vote::new(4, 30)), [None; 5], "an election has begun");
+        assert_eq!(delays(Vote::new_committed(crate::Term(3), 20)), [Some(0), None, Some(300), Some(600), None]);
+        assert_eq!(delays(Vote::new(crate::Term(4), 30)), [None; 5], "an election has begun");
     }
 }

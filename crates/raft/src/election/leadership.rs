@@ -30,9 +30,10 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// Minimum interval between two reads of openraft's metrics with a durable state, unless the vote changes or no leader
 /// is known. Without it the task would wake for each log entry.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(50);
-/// Number of consecutive checks (30 s in total) without activity of openraft's core, after which the node assumes that
-/// its disk hangs, and fails. Checks are counted instead of time, so that a suspended process does not reach the limit.
-const MAX_SILENT_CHECKS: u32 = 300;
+/// After this long without activity of openraft's core, the node assumes that its disk hangs, and fails.
+const MAX_SILENCE: Duration = Duration::from_secs(30);
+/// The time between two checks counts as silence only up to this, so that a suspended process does not reach the limit.
+const MAX_COUNTED: Duration = Duration::from_millis(200);
 /// A node that is the only voter of its cluster fails once another cluster's leader has been sending it appends for
 /// this long. That shows that the node bootstrapped its own cluster by mistake.
 const CLAIM_LIMIT: Duration = Duration::from_secs(3);
@@ -119,13 +120,13 @@ impl LeadershipTask {
 
     async fn watch(&self, stop: CancellationToken) -> Result<(), BoxError> {
         let (mut metrics, mut roles) = (self.raft.metrics(), self.raft.watch_vote_progress());
-        let mut silent_checks = 0;
+        let (mut silence, mut checked) = (Duration::ZERO, Instant::now());
         loop {
             let now = metrics.borrow_and_update().clone();
             now.running_state.clone()?;
             self.refuse_copied_log(&now).await;
             self.store.check_verdict().inspect_err(|_| self.set(Leadership::Unknown))?;
-            self.check_health(&now, silent_checks)?;
+            self.check_health(&now, silence)?;
             self.liveness.set_members(now.membership_config.clone());
             self.update(&now).await;
             if self.compaction.is_some() && *self.leadership.borrow() != Leadership::Unknown {
@@ -141,12 +142,13 @@ impl LeadershipTask {
                 // openraft's metrics do not change when the lease expires, or while a disk hangs.
                 () = self.liveness.tick(CHECK_INTERVAL) => {}
             }
-            silent_checks = if self.liveness.core_silence() < STATE_EXPIRES { 0 } else { silent_checks + 1 };
+            let passed = std::mem::replace(&mut checked, Instant::now()).elapsed().min(MAX_COUNTED);
+            silence = if self.liveness.core_silence() < STATE_EXPIRES { Duration::ZERO } else { silence + passed };
         }
     }
 
-    fn check_health(&self, metrics: &Metrics, silent_checks: u32) -> Result<(), Unhealthy> {
-        if silent_checks > MAX_SILENT_CHECKS {
+    fn check_health(&self, metrics: &Metrics, silence: Duration) -> Result<(), Unhealthy> {
+        if silence > MAX_SILENCE {
             return Err(Unhealthy::Silent { for_secs: self.liveness.core_silence().as_secs() });
         }
         match self.liveness.claim() {
@@ -164,7 +166,7 @@ impl LeadershipTask {
             let other = metrics.current_leader.is_some_and(|id| id != metrics.id);
             return self.set(if other { Leadership::Following } else { Leadership::Unknown });
         }
-        let leading = Leadership::Leading { term: metrics.current_term };
+        let leading = Leadership::Leading { term: metrics.current_term.0 };
         if *self.leadership.borrow() == leading {
             return;
         }

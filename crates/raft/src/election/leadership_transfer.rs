@@ -102,10 +102,15 @@ impl Node {
             // Wait before asking again. Each request starts a new election, which voids the votes that slow disks are
             // still storing.
             let patience = if asked.is_ok() { MIN_ELECTION_TIMEOUT } else { RETRY };
-            let taken = metrics.wait_until(|m| m.current_leader.is_some_and(|leader| leader != m.id));
-            if tokio::time::timeout(patience, taken).await.is_ok_and(|seen| seen.is_ok()) {
-                tracing::info!(successor = successor.member.name, "leadership handed over");
-                return true;
+            loop {
+                let taken = metrics.wait_until(|m| m.current_leader.is_some_and(|leader| leader != m.id));
+                if tokio::time::timeout(patience, taken).await.is_ok_and(|seen| seen.is_ok()) {
+                    tracing::info!(successor = successor.member.name, "leadership handed over");
+                    return true;
+                }
+                if !self.store().is_voting() || Instant::now() >= limit {
+                    break;
+                }
             }
         }
         tracing::warn!("no other member took leadership over");

@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 use crate::core::{Acknowledgements, Answer, Leaderless, Moment};
 use crate::types::{ClusterId, LogId, Metrics, NodeId, StoredMembership};
-use crate::{LEADER_LEASE, VOTER_LEASE};
+use crate::{GONE_AFTER, LEADER_LEASE, VOTER_LEASE};
 
 /// A `Claim` expires if it is not repeated within this time. Leaders contact their members several times a second.
 const CLAIM_HOLDS: Duration = Duration::from_secs(2);
@@ -45,6 +45,8 @@ struct Signs {
     /// The highest last log id among the voters. It is set only if this node's log is torn and all voters have
     /// reported.
     longest_log: Option<LogId>,
+    /// A committed entry that another voter has and this node lacked, and when that voter last reported it.
+    missed: Option<(LogId, Moment)>,
     /// This node is transferring leadership, and treats its lease as invalid.
     resigns: bool,
     /// This node has asked to be removed, because its store is damaged.
@@ -151,6 +153,28 @@ impl Liveness {
         self.signs.lock().acknowledgements.matches(term, by, index);
     }
 
+    /// Records this leader's commit index, from which the lag of its followers is computed.
+    pub fn committed(&self, term: u64, index: u64) {
+        self.signs.lock().acknowledgements.committed(term, index, self.now());
+    }
+
+    /// Returns the answering follower that is furthest behind, and by how long. See [`Acknowledgements::slowest`].
+    pub fn slowest_follower(&self) -> Option<(NodeId, Duration)> {
+        self.signs.lock().acknowledgements.slowest(self.now().saturating_sub(VOTER_LEASE))
+    }
+
+    /// Whether `member` accepted a message that this node sent within the last `time`.
+    pub fn has_answered(&self, member: NodeId, time: Duration) -> bool {
+        self.signs.lock().acknowledgements.since(self.now().saturating_sub(time)).any(|it| it == member)
+    }
+
+    /// Whether a majority has lately accepted this node, `leader`, as the leader of `term`.
+    pub fn has_quorum(&self, term: u64, leader: NodeId) -> bool {
+        let (signs, now) = (self.signs.lock(), self.now());
+        let configs = signs.members.membership().get_joint_config();
+        signs.acknowledgements.majority(term, configs, leader, now).is_some_and(|since| now < since + LEADER_LEASE)
+    }
+
     /// Returns the match index of the member `by` in `term`. See [`Acknowledgements::matched`].
     pub fn matched(&self, term: u64, by: NodeId) -> Option<u64> {
         self.signs.lock().acknowledgements.matched(term, by)
@@ -175,6 +199,16 @@ impl Liveness {
     /// Whether a log that ends with `last` is known to be as long as that of any voter.
     pub fn is_longest_log(&self, last: LogId) -> bool {
         self.signs.lock().longest_log.is_some_and(|longest| last >= longest)
+    }
+
+    /// Records that another voter has the committed entry `id`, which this node lacks.
+    pub fn misses(&self, id: LogId) {
+        self.signs.lock().missed = Some((id, self.now()));
+    }
+
+    /// Returns the entry of [`Liveness::misses`], unless its voter has not reported it for [`GONE_AFTER`].
+    pub fn missed(&self) -> Option<LogId> {
+        self.signs.lock().missed.filter(|(_, at)| self.now() < *at + GONE_AFTER).map(|(id, _)| id)
     }
 
     /// Members that accepted a message which this node sent at `since` or later.
@@ -204,7 +238,7 @@ impl Liveness {
         }
         let signs = self.signs.lock();
         let configs: &[BTreeSet<NodeId>] = metrics.membership_config.membership().get_joint_config();
-        let followed = signs.acknowledgements.majority(metrics.current_term, configs, metrics.id, signs.core)?;
+        let followed = signs.acknowledgements.majority(metrics.current_term.0, configs, metrics.id, signs.core)?;
         // A leader cannot commit anything while its own core is stalled.
         let until = self.origin + followed.min(signs.core) + LEADER_LEASE;
         (Instant::now() < until && !signs.resigns).then_some(until)

@@ -10,8 +10,9 @@ use parking_lot::Mutex;
 
 use crate::core::{Fault, Health};
 
-/// How `EIO` appears in `Display` and `Debug` output. It is matched as text, because libraries pass on nothing else.
-const EIO: [&str; 2] = ["(os error 5)", "Os { code: 5,"];
+/// How `EIO` and `EROFS` appear in `Display` and `Debug` output. They are matched as text, because libraries pass on nothing
+/// else. `EROFS` counts because ext4 becomes read-only after a failed write of its journal.
+const DISK_ERRORS: [&str; 4] = ["(os error 5)", "Os { code: 5,", "(os error 30)", "Os { code: 30,"];
 
 /// The known faults of a store. Only the first of each kind is kept, since later ones may be its consequences. Clones
 /// share the same set.
@@ -24,7 +25,7 @@ impl Faults {
     pub fn kind_of(error: &io::Error) -> Option<Health> {
         match error.kind() {
             ErrorKind::StorageFull | ErrorKind::QuotaExceeded => Some(Health::Full),
-            _ if EIO.iter().any(|text| error.to_string().contains(text)) => Some(Health::Unavailable),
+            _ if DISK_ERRORS.iter().any(|text| error.to_string().contains(text)) => Some(Health::Unavailable),
             ErrorKind::InvalidData | ErrorKind::UnexpectedEof | ErrorKind::NotFound => Some(Health::Damaged),
             _ => None,
         }
@@ -93,6 +94,7 @@ mod tests {
         for (error, if_closed, if_open) in [
             (ErrorKind::PermissionDenied.into(), Health::Sound, Health::Sound),
             (ErrorKind::StorageFull.into(), Health::Full, Health::Sound),
+            (io::Error::from_raw_os_error(30), Health::Unavailable, Health::Unavailable),
             (io::Error::new(ErrorKind::InvalidData, format!("{eio:?}")), Health::Unavailable, Health::Unavailable),
             (io::Error::new(ErrorKind::InvalidData, eio), Health::Unavailable, Health::Unavailable),
             (io::Error::new(ErrorKind::InvalidData, "first"), Health::Damaged, Health::Damaged),

@@ -10,10 +10,13 @@
 
 mod entries;
 mod format;
+mod history;
 mod log;
+mod open_error;
 mod overlay;
 mod queue;
 mod salvage;
+mod snapshots;
 mod tail;
 mod torn_tail;
 mod verdict;
@@ -34,19 +37,20 @@ use parking_lot::Mutex;
 use prost::Message;
 use proto::raft::v1 as wire;
 use redb::{
-    Builder, Database, Durability, ReadableDatabase, ReadableTable, RepairSession, StorageBackend, TableDefinition,
-    WriteTransaction,
+    Builder, Database, Durability, ReadableDatabase, RepairSession, StorageBackend, TableDefinition, WriteTransaction,
 };
 use tokio::task::JoinError;
 
+pub use self::open_error::OpenError;
 use self::overlay::Overlay;
 use self::queue::Queue;
 pub use self::salvage::{Remains, Salvaged};
 use self::tail::Tail;
 use self::wal::Wal;
 use self::wal_files::StoppedWal;
+pub(crate) use self::writer::HANGS_AFTER;
 use crate::async_runtime::random::random_id;
-use crate::core::{Fault, Holdings, Lineage, Progress};
+use crate::core::{History, Holdings, Lineage, Progress};
 use crate::log::faults::Faults;
 use crate::transport::codec;
 use crate::types::{ClusterId, LogId, NodeId, StorageError, Work};
@@ -55,8 +59,8 @@ const LOG: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("log");
 const META: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("meta");
 /// Size of redb's page cache. The whole database is usually smaller.
 const CACHE_BYTES: usize = 1 << 20;
-/// If a sync takes longer than this, redb's two-phase commit is turned off. Its second fsync for each vote could make
-/// elections time out.
+/// If a sync takes longer than this, redb's two-phase commit is turned off. Its second fsync for each vote would double
+/// the time of an election.
 const SLOW_SYNC: Duration = Duration::from_millis(100);
 /// The range of progress values that redb's repair callback reports only when redb rolls back its last commit.
 const GOES_BACK: std::ops::Range<f64> = 0.2..0.4;
@@ -68,6 +72,8 @@ const CLUSTER: &str = "cluster";
 const FORCED: &str = "replaced";
 const VOTE: &str = "vote";
 const PURGED: &str = "purged";
+/// The [`History`] of the purged entries. It counts only if it ends with `PURGED`, because earlier releases do not update it.
+const HISTORY: &str = "history";
 const COMMITTED: &str = "committed";
 const SNAPSHOT: &str = "snapshot";
 /// The number of the storage format. The key is absent in format 1.
@@ -82,76 +88,6 @@ const VERDICT: &str = "verdict";
 const LINEAGE: &str = "lineage";
 /// A byte offset up to which the write-ahead log is known to have been synced.
 const LOG_END: &str = "log end";
-
-/// Why the database cannot be opened.
-#[derive(Debug, thiserror::Error)]
-pub enum OpenError {
-    /// The folder cannot be created.
-    #[error("cannot create raft log folder {path}")]
-    Folder {
-        /// Path of the folder.
-        path: String,
-        /// Error of the file system.
-        #[source]
-        source: io::Error,
-    },
-    /// The file cannot be opened, or is not a database.
-    #[error("cannot open raft log {path}")]
-    Database {
-        /// Path of the file, or `memory`.
-        path: String,
-        /// Error of the database.
-        #[source]
-        source: Box<redb::Error>,
-    },
-    /// The log has a fault that no crash explains.
-    #[error("raft log {path} is damaged: {what}")]
-    Damaged {
-        /// Path of the folder.
-        path: String,
-        /// Which file is damaged, and where.
-        what: String,
-    },
-    /// The store must not take part in Raft.
-    #[error(transparent)]
-    Condemned(#[from] Fault),
-    /// A later release wrote the store.
-    #[error("the store has format {found}, and this release reads only up to format {supported}: use a later release")]
-    Format {
-        /// Format of the store.
-        found: u32,
-        /// The newest format of this release.
-        supported: u32,
-    },
-    /// The file was copied or restored without its folder.
-    #[error("the store has format {format}, but its log {path} is missing")]
-    LogMissing {
-        /// Path of the folder.
-        path: String,
-        /// Format of the store.
-        format: u32,
-    },
-}
-
-impl OpenError {
-    /// Records this error in `faults` if it indicates a problem with the store, such as damage or a full disk.
-    pub fn note_in(&self, faults: &Faults) {
-        match self {
-            Self::Damaged { path, what } => faults.damaged(format!("{path}: {what}")),
-            Self::Condemned(fault) => faults.found(fault.clone()),
-            Self::LogMissing { path, .. } => faults.damaged(format!("{path} is missing")),
-            Self::Database { path, source } => match &**source {
-                redb::Error::Io(error) => faults.note_at(Path::new(path), error),
-                redb::Error::Corrupted(what) => faults.damaged(format!("{path}: {what}")),
-                // No release has ever written an older version of redb's format, so the version number must be corrupt.
-                error @ redb::Error::UpgradeRequired(_) => faults.damaged(format!("{path}: {error}")),
-                _ => {}
-            },
-            Self::Folder { source, .. } if source.kind() != io::ErrorKind::NotFound => faults.note(source),
-            Self::Folder { .. } | Self::Format { .. } => {}
-        }
-    }
-}
 
 /// The member that a log belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -211,6 +147,13 @@ struct Shared {
     /// end.
     stopped_wal: OnceLock<(StoppedWal, Option<usize>)>,
     tail: Mutex<Tail>,
+    history: Mutex<History>,
+    /// The history of the leader that is sending a snapshot.
+    offered: Mutex<History>,
+    /// Until when the member counts as voting. See [`Store::is_voting`].
+    voting_until: Mutex<Option<tokio::time::Instant>>,
+    /// The index of the last entry that the previous process had synced, if it has passed that on. See [`Store::reopen`].
+    synced_before: Option<u64>,
     queue: Mutex<Queue>,
     /// The last sync took longer than [`SLOW_SYNC`].
     is_slow: AtomicBool,
@@ -235,8 +178,14 @@ impl Store {
     pub fn open(file: Option<&Path>) -> Result<Self, OpenError> {
         let Some(file) = file else {
             let memory = redb::backends::InMemoryBackend::new();
-            return Self::prepare("memory", builder().create_with_backend(memory), Medium::Memory, None);
+            return Self::prepare("memory", builder().create_with_backend(memory), Medium::Memory, Shared::default());
         };
+        Self::reopen(file, None)
+    }
+
+    /// Opens the database `file`. `synced` is the result of [`Node::synced`](crate::Node::synced) in the last process that
+    /// used it, if that is known. No later entry was acknowledged, so the member still votes after it has dropped one.
+    pub fn reopen(file: &Path, synced: Option<u64>) -> Result<Self, OpenError> {
         if let Some(folder) = file.parent() {
             std::fs::create_dir_all(folder)
                 .map_err(|source| OpenError::Folder { path: folder.display().to_string(), source })?;
@@ -247,7 +196,8 @@ impl Store {
             note.fetch_or(GOES_BACK.contains(&repair.progress()), Ordering::Relaxed);
         };
         let opened = builder().set_repair_callback(watch).create(file);
-        let store = Self::prepare(&file.display().to_string(), opened, Medium::File, Some(Self::log_folder(file)))?;
+        let shared = Shared { folder: Some(Self::log_folder(file)), synced_before: synced, ..Shared::default() };
+        let store = Self::prepare(&file.display().to_string(), opened, Medium::File, shared)?;
         store.shared.went_back.store(went_back.load(Ordering::Relaxed), Ordering::Relaxed);
         Ok(store)
     }
@@ -256,7 +206,8 @@ impl Store {
     /// Changes no file.
     pub fn open_to_read(file: &Path) -> Result<Self, OpenError> {
         let opened = Overlay::open(file).and_then(|overlay| builder().create_with_backend(overlay));
-        let store = Self::prepare(&file.display().to_string(), opened, Medium::Overlay, Some(Self::log_folder(file)))?;
+        let shared = Shared { folder: Some(Self::log_folder(file)), ..Shared::default() };
+        let store = Self::prepare(&file.display().to_string(), opened, Medium::Overlay, shared)?;
         if file.metadata().is_ok_and(|file| file.len() == 0) {
             store.open_wal_without_file()?;
         }
@@ -270,14 +221,14 @@ impl Store {
 
     /// Opens the database on a simulated disk.
     pub fn open_on(disk: impl StorageBackend, settling: Settling) -> Result<Self, OpenError> {
-        Self::prepare("simulated", builder().create_with_backend(disk), Medium::Simulated(settling), None)
+        Self::prepare("simulated", builder().create_with_backend(disk), Medium::Simulated(settling), Shared::default())
     }
 
     fn prepare(
         path: &str,
         opened: Result<Database, redb::DatabaseError>,
         medium: Medium,
-        folder: Option<PathBuf>,
+        shared: Shared,
     ) -> Result<Self, OpenError> {
         let fail = |source: redb::Error| OpenError::Database { path: path.to_owned(), source: Box::new(source) };
         let db = opened.map_err(|e| fail(e.into()))?;
@@ -289,7 +240,7 @@ impl Store {
         };
         let began = Instant::now();
         tables().map_err(fail)?;
-        let shared = Arc::new(Shared { folder, is_slow: (began.elapsed() > SLOW_SYNC).into(), ..Shared::default() });
+        let shared = Arc::new(Shared { is_slow: (began.elapsed() > SLOW_SYNC).into(), ..shared });
         let store =
             Self { db: Arc::new(db), medium, shared, faults: Faults::default(), origin: Origin::Own, done: None };
         store.read_format().map_err(fail)?;
@@ -453,50 +404,6 @@ impl Store {
         })
     }
 
-    pub(crate) async fn snapshot(&self) -> Result<Option<wire::Snapshot>, StorageError> {
-        self.run(|store| store.get(SNAPSHOT)).await.map_err(|e| self.failed(e))
-    }
-
-    /// Reads the stored snapshot during the start, when blocking is allowed.
-    pub(crate) fn first_snapshot(&self) -> Result<Option<wire::Snapshot>, StorageError> {
-        self.get(SNAPSHOT).map_err(|e| self.failed(e))
-    }
-
-    /// Replaces the stored snapshot. If it was `received` from a leader, it is synced immediately, because this member
-    /// never had its entries, and the log is purged up to its last entry.
-    ///
-    /// Does nothing if the log is already purged beyond the snapshot. That happens if the member received a newer
-    /// snapshot while it was building this one.
-    pub(crate) async fn save_snapshot(&self, snapshot: wire::Snapshot, received: bool) -> Result<(), StorageError> {
-        let save = move |store: &Self| store.put_snapshot(&snapshot, received);
-        self.run(save).await.map_err(|e| self.failed(e))
-    }
-
-    /// Like [`Store::save_snapshot`], on a thread that may block.
-    pub(crate) fn write_snapshot(&self, snapshot: &wire::Snapshot, received: bool) -> Result<(), StorageError> {
-        self.put_snapshot(snapshot, received).map_err(|e| self.failed(e))
-    }
-
-    fn put_snapshot(&self, snapshot: &wire::Snapshot, received: bool) -> Io<()> {
-        let durability = if received { Durability::Immediate } else { Durability::None };
-        let last = snapshot.meta.as_ref().and_then(|meta| meta.last);
-        let bytes = snapshot.encode_to_vec();
-        self.write(durability, |write| {
-            let mut meta = write.open_table(META)?;
-            let purged = meta.get(PURGED)?.map(|id| decode::<wire::LogId>(id.value())).transpose()?;
-            if purged.map(|id| id.index) > last.map(|id| id.index) {
-                return Ok(());
-            }
-            if let Some(last) = last.filter(|_| received) {
-                write.open_table(LOG)?.retain_in(..=last.index, |_, _| false)?;
-                meta.insert(PURGED, last.encode_to_vec().as_slice())?;
-            }
-            meta.insert(SNAPSHOT, bytes.as_slice())?;
-            Ok(())
-        })?;
-        self.finish_purge()
-    }
-
     /// Whether the last start was with `--force-new-cluster`.
     pub(crate) fn was_forced(&self) -> Result<bool, StorageError> {
         self.raw(FORCED).map(|mark| mark.is_some()).map_err(|e| self.failed(e))
@@ -529,19 +436,19 @@ impl Store {
         last: Option<LogId>,
         snapshot: Option<&wire::Snapshot>,
     ) -> Result<(), StorageError> {
-        let last = last.map(|last| codec::log_id(&last).encode_to_vec());
         let replaced = self.write(Durability::Immediate, |write| {
             write.open_table(LOG)?.retain(|_, _| false)?;
             let mut meta = write.open_table(META)?;
             let Some(last) = last else {
+                *self.shared.history.lock() = History::default();
                 meta.remove(VOTE)?;
                 return Ok(());
             };
             if let Some(snapshot) = snapshot {
                 meta.insert(SNAPSHOT, snapshot.encode_to_vec().as_slice())?;
             }
-            meta.insert(PURGED, last.as_slice())?;
-            meta.insert(COMMITTED, last.as_slice())?;
+            self.put_purged(&mut meta, last)?;
+            meta.insert(COMMITTED, codec::log_id(&last).encode_to_vec().as_slice())?;
             meta.insert(CLUSTER, cluster.bytes().as_ref())?;
             meta.insert(FORCED, [].as_slice())?;
             Ok(())

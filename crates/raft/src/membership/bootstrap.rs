@@ -48,8 +48,14 @@ pub struct MembershipTask {
     /// The last foreign cluster whose leader this node has found. It is remembered so that the warning is logged only
     /// once.
     foreign: Option<ClusterId>,
-    /// Rate limit of the warning about a lost quorum, which every attempt would repeat until an operator intervenes.
-    lost_majority: LogLimiter<()>,
+    /// Rate limit of the warnings that every attempt would repeat until an operator intervenes.
+    warnings: LogLimiter<Warning>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+enum Warning {
+    LostMajority,
+    OtherHistory,
 }
 
 /// Why a member without a log waits.
@@ -83,8 +89,8 @@ impl Probed {
 
 impl MembershipTask {
     pub(crate) fn new(node: Node) -> Self {
-        let lost_majority = LogLimiter::new(1, Duration::from_mins(1));
-        Self { node, started: Instant::now(), waiting: None, foreign: None, lost_majority }
+        let warnings = LogLimiter::new(1, Duration::from_mins(1));
+        Self { node, started: Instant::now(), waiting: None, foreign: None, warnings }
     }
 
     /// Runs until stopped. Fails after an error of the store or of Raft, or if the cluster has permanently lost its
@@ -272,7 +278,8 @@ impl MembershipTask {
     }
 
     /// Checks whether a majority of the cluster is permanently lost. If so, fails if the log is only in memory, and
-    /// otherwise logs a warning. A member that answers with another node id has lost its log, and its vote.
+    /// otherwise logs a warning. A member that answers with another node id has lost its log, and its vote. One with
+    /// another history counts as lost too.
     fn check_majority(&self, others: &[Probed]) -> Result<(), MajorityLost> {
         // A member that cannot use its store may still get it back.
         let usable =
@@ -280,18 +287,33 @@ impl MembershipTask {
         let current_ids: BTreeMap<_, _> =
             usable.filter_map(|other| Some((&other.member.name, other.node_id()?))).collect();
         let voters = self.node.voters();
-        let has_new_id =
-            |(id, member): &(&NodeId, &Member)| current_ids.get(&member.name).is_some_and(|current| current != *id);
-        let left = voters.len() - voters.iter().filter(has_new_id).count();
+        let disagreeing = self.disagreeing(others);
+        let is_gone = |(id, member): &(&NodeId, &Member)| {
+            current_ids.get(&member.name).is_some_and(|current| current != *id) || disagreeing.contains(&&member.name)
+        };
+        let left = voters.len() - voters.iter().filter(is_gone).count();
         let is_lost = !voters.is_empty() && left < majority(voters.len());
         let Some(cluster) = self.node.local().cluster().filter(|_| is_lost) else { return Ok(()) };
         if !self.node.store().lasts() {
             return Err(MajorityLost { cluster });
         }
-        if self.lost_majority.next(()).is_some() {
+        if self.warnings.next(Warning::LostMajority).is_some() {
             tracing::warn!(%cluster, "most members lost their logs: restart one that has its log with --force-new-cluster");
         }
         Ok(())
+    }
+
+    /// Returns the members that neither would vote for this node nor would get its vote, and warns of them.
+    fn disagreeing<'a>(&self, others: &'a [Probed]) -> Vec<&'a String> {
+        let disagrees = |other: &&Probed| other.state.as_ref().is_some_and(|state| self.node.peers().disagrees(state));
+        let members: Vec<_> = others.iter().filter(disagrees).map(|other| &other.member.name).collect();
+        if !members.is_empty() && self.warnings.next(Warning::OtherHistory).is_some() {
+            tracing::warn!(
+                ?members,
+                "these members have another history, as after a restore: start the missing members"
+            );
+        }
+        members
     }
 }
 

@@ -216,8 +216,8 @@ impl MembershipChanges {
     }
 
     /// Removes all node ids with the name of `damaged`, so that this member may discard its store. Refuses if the
-    /// leader's store is damaged too, or the member does not confirm its damage. Also refuses if another voter or
-    /// configured member is missing, and the remaining reachable voters are no majority of all of them.
+    /// leader's store is damaged too, or the member does not confirm its damage. Also refuses to remove a voter if
+    /// another voter or configured member is missing, and the remaining reachable voters are no majority of all of them.
     pub(crate) async fn remove_damaged(&self, damaged: &Member) -> Result<(), Status> {
         let (peers, _changing) = (&self.peers, self.changing.lock().await);
         let asked = peers.liveness.now();
@@ -242,7 +242,8 @@ impl MembershipChanges {
         let all: BTreeSet<_> = members.voter_ids().filter_map(name_of).chain(peers.local.addresses.listed()).collect();
         let (voting, missing): (Vec<&String>, Vec<_>) =
             all.iter().filter(|name| ***name != damaged.name).partition(|name| sound.contains(*name));
-        if let Some(missing) = missing.first().filter(|_| voting.len() < majority(all.len())) {
+        let has_vote = members.voter_ids().any(|id| gone.contains(&id));
+        if let Some(missing) = missing.first().filter(|_| has_vote && voting.len() < majority(all.len())) {
             return Err(Status::failed_precondition(format!("{missing} does not vote, and the rest is no majority")));
         }
         self.remove_from(&members, &gone).await

@@ -54,7 +54,7 @@ async fn ask(peers: &Peers, members: &Membership) -> OldCluster {
             }
         }
         Some(state) if ClusterId::parse(&state.cluster) != local.cluster() => Answer::Blank,
-        Some(state) if state.node == *voter && !state.abstains => Answer::Belongs,
+        Some(state) if state.node == *voter && !state.abstains && !peers.disagrees(state) => Answer::Belongs,
         // A member with another node id may have become a voter in entries that this log lacks.
         _ => Answer::Silent,
     };

@@ -111,6 +111,7 @@ impl LocalNode {
             from: Some(codec::member(&self.member)),
             direct: self.direct.clone(),
             body: Some(body),
+            ..wire::Request::default()
         }
     }
 }

@@ -44,6 +44,7 @@ impl Node {
                 cluster,
                 holdings,
                 is_outdated,
+                has_other_history: self.peers().disagrees(state),
             }
         };
         states.iter().map(report).collect()

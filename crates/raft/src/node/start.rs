@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use openraft::errors::{Fatal, RaftError};
+use openraft::errors::RaftError;
 use openraft::{Config, ConfigError, SnapshotPolicy};
 
 use crate::core::LogLimits;
@@ -77,7 +77,9 @@ fn examine(store: &Store, newest_format: u32) -> Result<Identity, StartError> {
     store.admit(newest_format)?;
     store.compare_files()?;
     store.check_verdict().map_err(OpenError::from)?;
-    Ok(store.identify()?)
+    let identity = store.identify()?;
+    store.load_history()?;
+    Ok(identity)
 }
 
 /// The inputs of the startup steps that in-memory and durable state machines share, once the state is loaded.
@@ -99,14 +101,12 @@ impl Start {
         let peers = self.peers(identity);
         let Self { options, store, machine, durable, .. } = self;
         let mut config = config(options.snapshot_after.unwrap_or(SNAPSHOT_AFTER))?;
-        config.enable_elect = !store.is_torn();
         if let Some((_, limits)) = durable {
             store.track(limits)?;
             // Turn off openraft's own purging, because `Compaction` decides what to purge.
             config.max_in_snapshot_log_to_keep = u64::MAX;
         }
         let raft = start_raft(identity.node, Arc::new(config), peers.clone(), store.clone(), machine).await?;
-        elect_if_alone(&raft, identity.node).await?;
         let (leadership_task, leadership) = LeadershipTask::new(raft.clone(), peers.clone());
         let checkpoints = durable.as_ref().map(|(state, _)| state.clone());
         let service = PeerService::new(raft, &peers, Arc::new(WriteGate::default()), checkpoints.clone());
@@ -144,13 +144,6 @@ impl Start {
     }
 }
 
-/// Starts an election immediately if this node is the only voter. A node never starts as the leader, so it would
-/// otherwise wait for openraft's election timeout.
-async fn elect_if_alone(raft: &Raft, node: NodeId) -> Result<(), Fatal<Types>> {
-    let is_alone = raft.with_raft_state(move |state| state.membership_state.effective().voter_ids().eq([node]));
-    if is_alone.await? { raft.trigger().elect(false).await } else { Ok(()) }
-}
-
 /// Starts openraft. The future is boxed so that openraft's generic code is compiled once, in this crate.
 fn start_raft(
     node: NodeId,
@@ -170,7 +163,11 @@ fn config(snapshot_after: u64) -> Result<Config, ConfigError> {
         heartbeat_interval: millis(HEARTBEAT),
         election_timeout_min: millis(MIN_ELECTION_TIMEOUT),
         election_timeout_max: millis(VOTER_LEASE),
-        max_payload_entries: 64,
+        // An append is limited by the bytes that the store reads at once. A follower syncs once for each append, so a limit
+        // on entries would let a slow disk fall behind.
+        max_payload_entries: u32::MAX.into(),
+        // The Pre-Vote task turns elections on.
+        enable_elect: false,
         snapshot_policy: SnapshotPolicy::LogsSinceLast(snapshot_after),
         max_in_snapshot_log_to_keep: KEEP_LOGS.min(snapshot_after / 4),
         // A restarted leader may have lost entries that it had already sent. If it resumed the same term, it would

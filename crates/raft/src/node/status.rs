@@ -33,7 +33,7 @@ pub enum Leadership {
 pub struct Status {
     /// `None` before the node belongs to a cluster.
     pub cluster: Option<String>,
-    /// Raft term. Each election begins a new one.
+    /// Raft term. Each election raises it by a random step.
     pub term: u64,
     /// Name of the current leader, if there is one.
     pub leader: Option<String>,
@@ -47,6 +47,10 @@ pub struct Status {
     pub quorum: bool,
     /// Number of entries by which the slowest member is behind this leader. 0 on followers.
     pub lag: u64,
+    /// Age of the first committed entry that the slowest answering member lacks, in seconds. 0 on followers.
+    pub lag_seconds: u64,
+    /// Name of that member, unless `lag_seconds` is 0.
+    pub slowest: Option<String>,
     /// Number of entries in the log, not counting those that were purged after a snapshot.
     pub log: u64,
     /// Whether this node stays out of elections, because it dropped an incomplete write from the end of its log and may
@@ -66,15 +70,18 @@ impl Status {
         let followers = liveness.followers(liveness.now().saturating_sub(VOTER_LEASE));
         let present = || members.voter_ids().filter(|id| *id == metrics.id || followers.contains(id));
         let is_missing = |name: &&String| !present().any(|id| members.get_node(&id).is_some_and(|m| m.name == **name));
+        let lagging = liveness.slowest_follower().filter(|(_, lag)| leads && lag.as_secs() > 0);
         Self {
             missing: local.addresses.listed().filter(|name| leads && is_missing(name)).cloned().collect(),
             cluster: local.cluster().map(|id| id.to_string()),
-            term: metrics.current_term,
+            term: metrics.current_term.0,
             leader: leader.map(|leader: &Member| leader.name.clone()),
             voters: members.voter_ids().count(),
             votes: members.voter_ids().any(|id| id == metrics.id),
             quorum: if leads { liveness.leads_until(metrics).is_some() } else { follows },
             lag: last.saturating_sub(slowest.unwrap_or(last)),
+            lag_seconds: lagging.map_or(0, |(_, lag)| lag.as_secs()),
+            slowest: lagging.and_then(|(id, _)| members.get_node(&id)).map(|member| member.name.clone()),
             log: last.saturating_sub(metrics.purged.map_or(0, |id| id.index)),
             abstains,
         }

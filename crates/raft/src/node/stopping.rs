@@ -85,6 +85,12 @@ impl Node {
         }
     }
 
+    /// Returns the index of the last entry that this node has synced, for [`Store::reopen`](crate::Store::reopen). Call it
+    /// after [`Node::close`]. It is `None` if the disk is still writing.
+    pub fn synced(&self) -> Option<u64> {
+        self.store().synced()
+    }
+
     /// Stops Raft. Must be the last call.
     pub async fn shutdown(&self) {
         match tokio::time::timeout(STOP_TIMEOUT, self.raft().shutdown()).await {

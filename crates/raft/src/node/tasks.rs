@@ -3,7 +3,7 @@
 //! | task | purpose | main causes of failure |
 //! |---|---|---|
 //! | `raft-leadership` | tracks whether this node leads; starts checkpoints | Raft error, 30 s stall, barred store |
-//! | `raft-pre-vote` | blocks elections, such as while a quorum has a leader or the log lost its end | unreadable log |
+//! | `raft-pre-vote` | allows an election only while this node could win it | unreadable log |
 //! | `raft-departed` | removes members that are permanently gone | none |
 //! | `raft-campaign` | starts elections early, if the service opts in | Raft error |
 //! | `raft-membership` | bootstraps or joins a cluster; tracks addresses | store error, lost quorum (log in memory) |

@@ -68,7 +68,7 @@ mod tests {
 
     #[test]
     fn only_consecutive_parts_of_one_snapshot_and_one_leader_are_put_together() {
-        let [leader, next] = [Vote::new_committed(1, 7), Vote::new_committed(2, 8)];
+        let [leader, next] = [Vote::new_committed(crate::Term(1), 7), Vote::new_committed(crate::Term(2), 8)];
         let incoming = IncomingSnapshot::default();
         let add = |vote, id: &str, offset, data: &'static [u8], last| {
             let part = wire::SnapshotPart { offset, data: data.into(), last, ..wire::SnapshotPart::default() };

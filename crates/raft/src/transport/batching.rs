@@ -49,7 +49,7 @@ impl Batcher {
     }
 
     async fn delay_after(&self, Batch { vote, sent, last }: Batch) {
-        if !self.liveness.is_spare(vote.leader_id.term, vote.leader_id.node_id, self.follower) {
+        if !self.liveness.is_spare(vote.leader_id.term.0, vote.leader_id.node_id, self.follower) {
             return;
         }
         let mut delay = BatchDelay::after(sent, last);

@@ -9,9 +9,9 @@ use openraft::impls::leader_id_adv::LeaderId;
 use openraft::raft::{AppendEntriesRequest, VoteRequest, VoteResponse};
 use proto::raft::v1 as wire;
 
-use crate::core::Holdings;
+use crate::core::{History, Holdings};
 use crate::snapshot::data::Meta;
-use crate::types::{ClusterId, Entry, LogId, Member, Membership, NodeId, Record, StoredMembership, Types, Vote};
+use crate::types::{ClusterId, Entry, LogId, Member, Membership, NodeId, Record, StoredMembership, Term, Types, Vote};
 
 /// A message lacks a required field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -36,11 +36,11 @@ pub enum Appended {
 }
 
 pub fn log_id(id: &LogId) -> wire::LogId {
-    wire::LogId { term: id.leader_id.term, leader: id.leader_id.node_id, index: id.index }
+    wire::LogId { term: id.leader_id.term.0, leader: id.leader_id.node_id, index: id.index }
 }
 
 pub fn id_of(term: u64, leader: NodeId, index: u64) -> LogId {
-    LogId::new(LeaderId { term, node_id: leader }, index)
+    LogId::new(LeaderId { term: Term(term), node_id: leader }, index)
 }
 
 pub fn read_log_id(id: wire::LogId) -> LogId {
@@ -59,12 +59,28 @@ pub fn read_holdings(wire::Holdings { cluster, last, missing }: &wire::Holdings)
     Holdings { cluster: ClusterId::parse(cluster), last: last.map(read_log_id), missing: *missing }
 }
 
+pub fn history(history: &History) -> wire::History {
+    wire::History { ends: history.ends.iter().map(log_id).collect(), committed: history.committed.as_ref().map(log_id) }
+}
+
+pub fn read_history(history: &wire::History) -> History {
+    let ends = history.ends.iter().copied().map(read_log_id).collect();
+    History { ends, committed: history.committed.map(read_log_id) }
+}
+
+/// Returns what a member's reply to a probe shows of its log. Earlier releases report at most their last entry.
+pub fn history_in(state: &wire::ProbeReply) -> History {
+    let last = || state.holdings.iter().filter_map(|holdings| holdings.last).map(read_log_id).collect();
+    state.history.as_ref().map_or_else(|| History { ends: last(), committed: None }, read_history)
+}
+
 pub fn vote(vote: &Vote) -> wire::Vote {
-    wire::Vote { term: vote.leader_id.term, node: vote.leader_id.node_id, committed: vote.committed }
+    wire::Vote { term: vote.leader_id.term.0, node: vote.leader_id.node_id, committed: vote.committed }
 }
 
 pub fn read_vote(vote: wire::Vote) -> Vote {
-    if vote.committed { Vote::new_committed(vote.term, vote.node) } else { Vote::new(vote.term, vote.node) }
+    let term = Term(vote.term);
+    if vote.committed { Vote::new_committed(term, vote.node) } else { Vote::new(term, vote.node) }
 }
 
 fn need_vote(message: &'static str, vote: Option<wire::Vote>) -> Result<Vote, Missing> {
@@ -173,7 +189,7 @@ pub fn read_vote_reply(reply: wire::VoteReply) -> Result<VoteResponse<Types>, Mi
 }
 
 pub fn meta(meta: &Meta) -> wire::SnapshotMeta {
-    let (term, index) = meta.last_log_id.map_or((0, 0), |id| (id.leader_id.term, id.index));
+    let (term, index) = meta.last_log_id.map_or((0, 0), |id| (id.leader_id.term.0, id.index));
     wire::SnapshotMeta {
         last: meta.last_log_id.as_ref().map(log_id),
         membership_id: meta.last_membership.log_id().as_ref().map(log_id),
@@ -214,7 +230,7 @@ mod tests {
         let entries =
             payloads.into_iter().zip(1..).map(|(payload, index)| Entry { log_id: id_of(2, 7, index), payload });
         let sent = AppendEntriesRequest::<Types> {
-            vote: Vote::new_committed(2, 7),
+            vote: Vote::new_committed(Term(2), 7),
             prev_log_id: Some(id_of(1, 3, 0)),
             entries: entries.collect(),
             leader_commit: None,
@@ -230,7 +246,7 @@ mod tests {
             Appended::All,
             Appended::Partly(Some(id_of(1, 2, 3))),
             Appended::Conflict,
-            Appended::HigherVote(Vote::new(9, 4)),
+            Appended::HigherVote(Vote::new(Term(9), 4)),
         ] {
             assert_eq!(read_append_reply(append_reply(&reply)), Ok(reply));
         }
@@ -239,9 +255,9 @@ mod tests {
     #[test]
     fn elections_survive_encoding() {
         for last_log_id in [None, Some(id_of(1, 2, 3))] {
-            let asked = VoteRequest::new(Vote::new(4, 5), last_log_id);
+            let asked = VoteRequest::new(Vote::new(Term(4), 5), last_log_id);
             assert_eq!(read_vote_request(vote_request(&asked)), Ok(asked));
-            let answered = VoteResponse::new(Vote::new_committed(4, 5), last_log_id, true);
+            let answered = VoteResponse::new(Vote::new_committed(Term(4), 5), last_log_id, true);
             assert_eq!(read_vote_reply(vote_reply(&answered)), Ok(answered));
         }
     }

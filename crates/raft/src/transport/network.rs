@@ -13,26 +13,29 @@ use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError
 use openraft::network::{Backoff, RPCOption, RaftNetworkFactory, RaftNetworkV2, stream_append_sequential};
 use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, VoteRequest, VoteResponse};
 use proto::raft::v1::{self as wire, reply, request};
+use tokio::time::Instant;
 use tonic::Status;
 
-use crate::HEARTBEAT;
 use crate::core::{Health, Lineage, Moment};
 use crate::election::liveness::Liveness;
 use crate::log::append::last_of_only_records;
-use crate::log::store::Store;
+use crate::log::store::{HANGS_AFTER, Store};
 use crate::membership::local_node::LocalNode;
 use crate::snapshot::data::{Meta, Snapshot, SnapshotData};
 use crate::state_machine::durable::Parts;
 use crate::transport::Transport;
 use crate::transport::batching::Batcher;
 use crate::transport::codec::{self, Appended, Missing};
-use crate::types::{ClusterId, Contact, LogId, Member, NodeId, Types, Vote};
+use crate::types::{ClusterId, Contact, LogId, Member, NodeId, Term, Types, Vote};
+use crate::{HEARTBEAT, LEADER_LEASE};
 
 /// Timeout of a probe. Members in the same Kubernetes cluster answer within milliseconds.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The timeout of an append is one heartbeat interval, plus this time for every [`APPEND_STEP`] bytes in it.
 const APPEND_MORE: Duration = Duration::from_millis(100);
 const APPEND_STEP: usize = 128 << 10;
+/// The longest wait for a member's slow disk: it may have to finish one write before it begins the awaited one.
+const DISK_TIMEOUT: Duration = HANGS_AFTER.saturating_mul(2);
 /// Size and time limit of one part of a snapshot.
 const PART_BYTES: usize = 1 << 20;
 const PART_TIMEOUT: Duration = Duration::from_secs(10);
@@ -61,7 +64,22 @@ impl Peers {
 
     pub(crate) async fn call(&self, to: &Contact, body: request::Body, limit: Duration) -> Result<reply::Body, Status> {
         let address = self.local.addresses.of(&to.member);
-        within(limit, self.transport.send(&address, self.local.request_to(to, body))).await
+        within(limit, self.transport.send(&address, self.with_history(self.local.request_to(to, body)))).await
+    }
+
+    /// Adds this node's history to the messages with which it can take over another member's log. A follower that has just
+    /// accepted an append has compared it already.
+    fn with_history(&self, request: wire::Request) -> wire::Request {
+        let vote = match &request.body {
+            Some(request::Body::Append(_)) if self.liveness.has_answered(request.to_node, LEADER_LEASE) => None,
+            Some(request::Body::Append(append)) => append.vote,
+            Some(request::Body::Snapshot(part)) => part.vote,
+            Some(request::Body::Vote(asked)) => asked.vote,
+            _ => None,
+        };
+        let Some(vote) = vote else { return request };
+        let lacks_quorum = !self.liveness.has_quorum(vote.term, vote.node);
+        wire::Request { history: Some(self.store.history(codec::history)), lacks_quorum, ..request }
     }
 
     /// Like [`Peers::call`], for requests without data in the reply.
@@ -75,7 +93,7 @@ impl Peers {
     /// Returns the id of a member's last log entry. Members of all releases include that id in their reply to a vote
     /// request, so this sends one for term 0, which the member is bound to refuse.
     pub(crate) async fn last_entry_of(&self, member: &Contact) -> Result<Option<LogId>, Status> {
-        let request = VoteRequest::new(Vote::new(0, self.local.id), None);
+        let request = VoteRequest::new(Vote::new(Term(0), self.local.id), None);
         Ok(self.ask_vote(member, &request, PROBE_TIMEOUT).await?.last_log_id)
     }
 
@@ -156,6 +174,25 @@ impl Peers {
         }
     }
 
+    /// Notes if a voter of this cluster has a committed entry that this node lacks, and all that this node has committed.
+    fn note_missed_entries(&self, state: &wire::ProbeReply) {
+        let may_lead = state.voters.contains_key(&state.node) && !state.stops;
+        let theirs = codec::history_in(state);
+        if let Some(committed) = theirs.committed
+            && may_lead
+            && ClusterId::parse(&state.cluster) == self.local.cluster()
+            && self.store.history(|own| own.lacks(committed) && !theirs.lacks_committed_of(own))
+        {
+            self.liveness.misses(committed);
+        }
+    }
+
+    /// Whether the log of a member of this cluster differs so much from this node's that neither would elect the other.
+    pub(crate) fn disagrees(&self, state: &wire::ProbeReply) -> bool {
+        ClusterId::parse(&state.cluster) == self.local.cluster()
+            && !self.store.history(|own| own.can_agree_with(&codec::history_in(state)))
+    }
+
     /// Fails if this node must neither lead nor follow, because its store is barred from Raft or its disk hangs.
     pub(crate) fn check_store(&self) -> Result<(), Status> {
         self.store.check_verdict().map_err(|fault| Status::unavailable(fault.to_string()))?;
@@ -167,6 +204,7 @@ impl Peers {
             Ok(reply::Body::Probe(state)) => {
                 self.local.addresses.told(&state.name, &state.direct);
                 self.hear_of(&state.cluster, &state.replaced).await;
+                self.note_missed_entries(&state);
                 Some(state)
             }
             Ok(_) => None,
@@ -205,7 +243,8 @@ impl RaftNetworkFactory<Types> for Peers {
     type Network = Peer;
 
     async fn new_client(&mut self, target: NodeId, member: &Member) -> Peer {
-        Peer { target: Contact { node: target, member: member.clone() }, peers: self.clone(), last_records: None }
+        let target = Contact { node: target, member: member.clone() };
+        Peer { target, peers: self.clone(), last_records: None, patience: Duration::ZERO }
     }
 }
 
@@ -216,6 +255,8 @@ pub struct Peer {
     /// The previous append, if it succeeded, had only records, and the state machine is durable. It is used to skip
     /// messages that would only update the commit index. Always `None` for heartbeats, which use a separate `Peer`.
     last_records: Option<SentRecords>,
+    /// What is added to the timeout of an append for the member's disk: twice the time that the previous entries took.
+    patience: Duration,
 }
 
 struct SentRecords {
@@ -234,6 +275,15 @@ fn failure(status: &Status) -> Failure {
         tonic::Code::DeadlineExceeded => NetworkError::new(status).into(),
         _ => Unreachable::new(status).into(),
     }
+}
+
+/// Returns the vote that openraft gets to see when a member has replied to the vote `sent` with `theirs`.
+///
+/// If this node's volume was restored, the reply may be a later vote of its own that it has forgotten. openraft would
+/// resume that term, and issue its log ids again. So it gets a higher vote for nobody instead, and must win a new term.
+fn unless_forgotten(theirs: Vote, sent: Vote) -> Vote {
+    let is_forgotten = theirs.leader_id.node_id == sent.leader_id.node_id && theirs.leader_id > sent.leader_id;
+    if is_forgotten { Vote::new(Term(theirs.leader_id.term.0.saturating_add(1)), 0) } else { theirs }
 }
 
 impl Peer {
@@ -262,8 +312,8 @@ impl Peer {
 
     /// Sends an append, and records the acknowledgement for the leader's lease. If the member turns out to lack entries
     /// that it had acknowledged, this returns an error, because openraft must not see that conflict.
-    async fn append_unless_lost(&self, rpc: &mut AppendEntriesRequest<Types>) -> Result<Appended, Status> {
-        let (liveness, term, node) = (&self.peers.liveness, rpc.vote.leader_id.term, self.target.node);
+    async fn append_unless_lost(&mut self, rpc: &mut AppendEntriesRequest<Types>) -> Result<Appended, Status> {
+        let (liveness, term, node) = (self.peers.liveness.clone(), rpc.vote.leader_id.term.0, self.target.node);
         let (matched, sent) = (liveness.matched(term, node), liveness.now());
         let reply = self.exchange(rpc).await?;
         let last = match &reply {
@@ -283,16 +333,23 @@ impl Peer {
         if let Some(last) = last {
             liveness.matches(term, node, last.index);
         }
+        if let Some(committed) = self.peers.store.committed() {
+            liveness.committed(term, committed.index);
+        }
         Ok(reply)
     }
 
-    async fn exchange(&self, rpc: &AppendEntriesRequest<Types>) -> Result<Appended, Status> {
+    async fn exchange(&mut self, rpc: &AppendEntriesRequest<Types>) -> Result<Appended, Status> {
         self.peers.check_store()?;
         let request = codec::append(rpc);
-        let limit = append_limit(prost::Message::encoded_len(&request));
-        let reply::Body::Append(reply) = self.call(request::Body::Append(request), limit).await? else {
-            return Err(unexpected());
-        };
+        let (limit, sent) = (append_limit(prost::Message::encoded_len(&request)) + self.patience, Instant::now());
+        let reply = self.call(request::Body::Append(request), limit).await;
+        if !rpc.entries.is_empty() {
+            // A member that answers heartbeats is only slow. A silent one may be back at another address at any moment.
+            let is_there = reply.is_ok() || self.peers.liveness.has_answered(self.target.node, 2 * HEARTBEAT);
+            self.patience = if is_there { DISK_TIMEOUT.min(2 * sent.elapsed()) } else { Duration::ZERO };
+        }
+        let reply::Body::Append(reply) = reply? else { return Err(unexpected()) };
         codec::read_append_reply(reply).map_err(incomplete)
     }
 
@@ -400,11 +457,11 @@ impl RaftNetworkV2<Types> for Peer {
         rpc: AppendEntriesRequest<Types>,
         _option: RPCOption,
     ) -> Result<AppendResult<Types>, Failure> {
-        let (previous, last) = (rpc.prev_log_id, rpc.last_log_id());
+        let (vote, previous, last) = (rpc.vote, rpc.prev_log_id, rpc.last_log_id());
         Ok(match self.replicate(rpc).await.map_err(|status| failure(&status))? {
             Appended::All => Ok(last),
             Appended::Partly(last) => Ok(last),
-            Appended::HigherVote(vote) => Err(AppendError::HigherVote(vote)),
+            Appended::HigherVote(theirs) => Err(AppendError::HigherVote(unless_forgotten(theirs, vote))),
             Appended::Conflict => {
                 Err(AppendError::Conflict { log_id: previous.ok_or_else(|| failure(&unexpected()))?, hint: None })
             }
@@ -424,8 +481,9 @@ impl RaftNetworkV2<Types> for Peer {
         stream_append_sequential(self, appends, option)
     }
 
-    async fn vote(&mut self, rpc: VoteRequest<Types>, option: RPCOption) -> Result<VoteResponse<Types>, Failure> {
-        self.peers.ask_vote(&self.target, &rpc, option.hard_ttl()).await.map_err(|status| failure(&status))
+    async fn vote(&mut self, rpc: VoteRequest<Types>, _option: RPCOption) -> Result<VoteResponse<Types>, Failure> {
+        let reply = self.peers.ask_vote(&self.target, &rpc, DISK_TIMEOUT).await.map_err(|status| failure(&status))?;
+        Ok(VoteResponse::new(unless_forgotten(reply.vote, rpc.vote), reply.last_log_id, reply.vote_granted))
     }
 
     async fn full_snapshot(
@@ -438,7 +496,8 @@ impl RaftNetworkV2<Types> for Peer {
         tokio::select! {
             closed = cancel => Err(StreamingError::Closed(closed)),
             sent = self.send_or_wait(vote, snapshot) => {
-                sent.map(SnapshotResponse::new).map_err(|status| Unreachable::new(&status).into())
+                let theirs = sent.map_err(|status| Unreachable::new(&status))?;
+                Ok(SnapshotResponse::new(unless_forgotten(theirs, vote)))
             }
         }
     }
@@ -505,9 +564,10 @@ mod tests {
         };
         let local = Arc::new(LocalNode::new(Identity { node: 1, cluster: None }, &options, 1));
         let peers = Peers::new(local, Liveness::start(), receiver, Store::open(None).expect("memory"));
-        let peer = Peer { target: Contact { node: 2, member: me }, peers, last_records: None };
+        let peer =
+            Peer { target: Contact { node: 2, member: me }, peers, last_records: None, patience: Duration::ZERO };
         let snapshot = Snapshot { meta: Meta::default(), snapshot: SnapshotData::Whole(data.clone()) };
-        Ok(peer.send(Vote::new_committed(1, 1), snapshot).await?.leader_id.term)
+        Ok(peer.send(Vote::new_committed(crate::Term(1), 1), snapshot).await?.leader_id.term.0)
     }
 
     #[tokio::test]

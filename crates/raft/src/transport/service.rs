@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::{StreamExt as _, TryStreamExt as _};
+use openraft::Instant as _;
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::raft::AppendError;
 use proto::raft::v1::raft_server::{Raft as RaftPort, RaftServer};
@@ -18,8 +19,7 @@ use tokio::sync::RwLockReadGuard;
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::MAX_MESSAGE;
-use crate::core::{Health, Holdings};
+use crate::core::{Health, History, Holdings};
 use crate::election::liveness::Liveness;
 use crate::election::write_gate::WriteGate;
 use crate::log::append::completes_log;
@@ -32,7 +32,8 @@ use crate::snapshot::incoming_format_1::{IncomingSnapshot, Progress};
 use crate::state_machine::{Checkpoints, Raft};
 use crate::transport::codec::{self, Appended, Missing};
 use crate::transport::network::{Peers, too_new};
-use crate::types::{ClusterId, Entry, LogId, NodeId, Vote};
+use crate::types::{ClusterId, LogId, NodeId, Vote};
+use crate::{MAX_MESSAGE, VOTER_LEASE};
 
 /// Backpressure limit: a follower with a durable state postpones new entries while more than this many bytes of
 /// committed entries are waiting to be applied.
@@ -54,6 +55,13 @@ pub struct PeerService {
     incoming: IncomingSnapshot,
     /// Receives a checkpoint from the leader. `None` unless the state machine is durable.
     checkpoint: Option<IncomingCheckpoint>,
+}
+
+/// What a request says about its sender.
+struct Sender {
+    /// `None` if the sender runs an earlier release, or this member has just accepted its append.
+    history: Option<History>,
+    lacks_quorum: bool,
 }
 
 impl PeerService {
@@ -101,14 +109,16 @@ impl PeerService {
         }
         let needs_no_cluster = is_probe || matches!(request.body, Some(request::Body::Retire(_)));
         let _member = if needs_no_cluster { None } else { Some(self.admit(&request).await?) };
+        let history = request.history.as_ref().map(codec::read_history);
+        let sender = Sender { history, lacks_quorum: request.lacks_quorum };
         let body = match request.body.ok_or_else(|| Status::invalid_argument("request without body"))? {
             request::Body::Probe(probe) => {
                 self.peers.hear_of(&request.cluster, &probe.replaced).await;
                 reply::Body::Probe(self.state())
             }
-            request::Body::Append(rpc) => reply::Body::Append(self.append(rpc).await?),
-            request::Body::Vote(rpc) => reply::Body::Vote(self.vote(rpc).await?),
-            request::Body::Snapshot(part) => reply::Body::Snapshot(self.snapshot(part).await?),
+            request::Body::Append(rpc) => reply::Body::Append(self.append(rpc, &sender).await?),
+            request::Body::Vote(rpc) => reply::Body::Vote(self.vote(rpc, &sender).await?),
+            request::Body::Snapshot(part) => reply::Body::Snapshot(self.snapshot(part, sender).await?),
             request::Body::Join(join) => self.change(self.join(join)).await?,
             request::Body::Leave(leave) => self.change(self.changes.remove_stopping(leave.node)).await?,
             request::Body::Retire(wire::RetireRequest {}) => {
@@ -168,6 +178,8 @@ impl PeerService {
             health: self.store.health().name().into(),
             abstains: self.store.is_torn(),
             holdings: self.holdings().map(codec::holdings),
+            history: (self.store.origin() != Origin::StandIn).then(|| self.store.history(codec::history)),
+            is_voting: self.store.is_voting(),
         }
     }
 
@@ -182,38 +194,40 @@ impl PeerService {
         Some(Holdings { cluster: self.local.cluster().filter(|_| log.last_log.is_some()), last: log.last_log, missing })
     }
 
-    /// Checks that the leader's log agrees with the entries that this member knows to be committed. If not, the store
-    /// is permanently barred from Raft.
+    /// Checks that a leader has the entries that this member knows to be committed. `ids` are some of that leader's entries.
     ///
-    /// Such a leader can be elected if a voter's volume was rolled back unnoticed. Raft would assume that the committed
-    /// entries are equal, while this store may have the only copy of the original ones.
-    async fn compare_history(&self, vote: Vote, previous: Option<LogId>, entries: &[Entry]) -> Result<(), Status> {
-        let Some(committed) = self.store.committed() else { return Ok(()) };
-        let may_differ = |id: &LogId| id.index <= committed.index && id.leader_id != committed.leader_id;
-        let theirs: Vec<_> =
-            previous.into_iter().chain(entries.iter().map(|it| it.log_id)).filter(may_differ).collect();
-        if theirs.is_empty() {
+    /// A leader without them can be elected after volumes were restored, and this store may have their only copy. If a
+    /// majority follows that leader, this store is permanently barred from Raft. Otherwise only the request is refused,
+    /// because the leader may be the one that was left behind.
+    async fn compare_history(
+        &self,
+        vote: Vote,
+        sender: &Sender,
+        ids: impl Iterator<Item = LogId>,
+    ) -> Result<(), Status> {
+        // A late message of the leader that wrote the committed entry may be older than that entry.
+        let contradicted = self.store.history(|own| {
+            let committed = own.committed.filter(|id| id.leader_id < vote.leader_id)?;
+            own.is_contradicted(sender.history.as_ref(), ids).then_some(committed)
+        });
+        let Some(LogId { index, .. }) = contradicted else { return Ok(()) };
+        // A deposed leader lacks later entries without any fault, and must learn of the higher vote.
+        if !self.raft.with_raft_state(move |state| vote >= *state.vote_ref()).await.map_err(stopped)? {
             return Ok(());
         }
-        let contradicted = self.raft.with_raft_state(move |state| {
-            let differs = |id: &LogId| state.log_ids.get(id.index).map_or(*id > committed, |own| own != *id);
-            theirs.into_iter().find(differs).filter(|_| vote >= *state.vote_ref())
-        });
-        if let Some(LogId { index, .. }) = contradicted.await.map_err(stopped)? {
-            let what = format!(
-                "the leader lacks the acknowledged entries {index} to {}, which this store has",
-                committed.index
-            );
-            self.store.condemn(Health::Replaced, what).await;
+        let what = format!("the leader lacks the acknowledged entries up to {index}, which this store has");
+        if !sender.lacks_quorum {
+            self.store.condemn(Health::Replaced, what.clone()).await;
         }
-        self.peers.check_store()
+        Err(Status::failed_precondition(what))
     }
 
-    async fn append(&self, rpc: wire::AppendRequest) -> Result<wire::AppendReply, Status> {
+    async fn append(&self, rpc: wire::AppendRequest, sender: &Sender) -> Result<wire::AppendReply, Status> {
         let mut rpc = codec::read_append(rpc).map_err(incomplete)?;
         self.refuse_own_vote(&rpc.vote)?;
         let (committed, previous) = (rpc.leader_commit.map(|id| id.index), rpc.prev_log_id);
-        self.compare_history(rpc.vote, previous, &rpc.entries).await?;
+        let ids = previous.into_iter().chain(rpc.entries.iter().map(|entry| entry.log_id));
+        self.compare_history(rpc.vote, sender, ids).await?;
         let is_heartbeat = rpc.entries.is_empty();
         let postpones = !is_heartbeat && previous.is_some() && self.backlog() > MAX_BACKLOG;
         if postpones {
@@ -251,16 +265,14 @@ impl PeerService {
         self.store.committed().map_or(0, |committed| self.store.log_bytes(applied, committed.index))
     }
 
-    async fn vote(&self, rpc: wire::VoteRequest) -> Result<wire::VoteReply, Status> {
+    async fn vote(&self, rpc: wire::VoteRequest, sender: &Sender) -> Result<wire::VoteReply, Status> {
         let mut rpc = codec::read_vote_request(rpc).map_err(incomplete)?;
         let _voting = self.liveness.ballot().read().await;
         self.refuse_own_vote(&rpc.vote)?;
         self.refuse_while_leading()?;
-        if self.store.is_torn() {
-            // With a torn log, vote only for a candidate whose log is known to be the longest. Clearing the log id of
-            // any other candidate makes openraft refuse it.
-            rpc.last_log_id = rpc.last_log_id.filter(|last| self.liveness.is_longest_log(*last));
-        }
+        self.await_end_of_lease(rpc.vote).await?;
+        // Clearing the log id of a candidate makes openraft refuse it.
+        rpc.last_log_id = rpc.last_log_id.filter(|last| self.may_elect(*last, sender));
         let own = self.raft.metrics().borrow_watched().vote;
         if self.gate.is_closed() && own.is_committed() && own.leader_id.node_id == self.local.id {
             // Mark the request as a leadership transfer. Otherwise a leader refuses to vote while it has a quorum.
@@ -268,6 +280,34 @@ impl PeerService {
         }
         let reply = self.raft.vote(rpc).await.map_err(stopped)?;
         Ok(codec::vote_reply(&reply))
+    }
+
+    /// Delays a `candidate` until this member may vote, if it has told Pre-Vote that it has no leader.
+    ///
+    /// openraft's lease for the last leader can last a little longer, for example after a start. A refusal would then cost an
+    /// election timeout, because the next candidate may draw a lower term than the refused one.
+    async fn await_end_of_lease(&self, candidate: Vote) -> Result<(), Status> {
+        if self.liveness.follows_leader() {
+            return Ok(());
+        }
+        let (own, renewed) = self
+            .raft
+            .with_raft_state(|state| (*state.vote_ref(), state.vote_last_modified()))
+            .await
+            .map_err(stopped)?;
+        let is_of_another = ![self.local.id, candidate.leader_id.node_id].contains(&own.leader_id.node_id);
+        if let Some(renewed) = renewed.filter(|_| own.is_committed() && is_of_another && candidate > own) {
+            // The lease includes its last instant.
+            tokio::time::sleep((VOTER_LEASE + Duration::from_millis(1)).saturating_sub(renewed.elapsed())).await;
+        }
+        Ok(())
+    }
+
+    /// Whether a candidate whose log ends with `last` has all that this member knows to be committed. If this member's log
+    /// is torn, the candidate's must also be known to be the longest.
+    fn may_elect(&self, last: LogId, candidate: &Sender) -> bool {
+        !self.store.history(|own| own.is_contradicted(candidate.history.as_ref(), [last].into_iter()))
+            && (!self.store.is_torn() || self.liveness.is_longest_log(last))
     }
 
     /// Rejects a request whose vote names this node as the leader or candidate. openraft would take that as proof that
@@ -290,12 +330,12 @@ impl PeerService {
     }
 
     /// Receives one part of a snapshot, and installs the snapshot after the last part.
-    async fn snapshot(&self, part: wire::SnapshotPart) -> Result<wire::SnapshotReply, Status> {
+    async fn snapshot(&self, part: wire::SnapshotPart, sender: Sender) -> Result<wire::SnapshotReply, Status> {
         let vote = codec::read_vote(part.vote.ok_or_else(|| Status::invalid_argument("snapshot without vote"))?);
         self.refuse_own_vote(&vote)?;
         let meta = part.meta.clone().unwrap_or_default();
         let (id, meta) = (meta.id.clone(), codec::read_meta(meta).map_err(incomplete)?);
-        self.compare_history(vote, meta.last_log_id, &[]).await?;
+        self.compare_history(vote, &sender, meta.last_log_id.into_iter()).await?;
         let (format, newest) = (part.format, self.local.newest_format);
         let Progress { next, whole } = match &self.checkpoint {
             _ if format <= 1 => self.incoming.add(vote, &id, &part)?,
@@ -304,6 +344,7 @@ impl PeerService {
         };
         let mut current = self.raft.metrics().borrow_watched().vote;
         if let Some(data) = whole {
+            self.store.offer_history(sender.history.unwrap_or_default());
             let snapshot = Snapshot { meta, snapshot: data };
             let installed = self.raft.install_full_snapshot(vote, snapshot).await;
             current = installed.map_err(|e| Status::unavailable(e.to_string()))?.vote;
@@ -337,7 +378,10 @@ impl PeerService {
         {
             return Err(Status::failed_precondition(format!("{} leads", leader.name)));
         }
-        self.raft.trigger().elect(false).await.map_err(|e| Status::unavailable(e.to_string()))?;
+        // The election of an earlier request may still be waiting for the disk.
+        if !self.store.is_voting() {
+            self.raft.trigger().elect(false).await.map_err(stopped)?;
+        }
         Ok(reply::Body::Done(wire::Done {}))
     }
 

@@ -234,7 +234,7 @@ async fn a_member_that_has_only_a_vote_bootstraps_a_cluster_by_force() {
     let mut store = blank();
     store.identify().expect("readable");
     store.join(ClusterId::mint()).await.expect("written");
-    store.save_vote(&Vote::new(7, 3)).await.expect("written");
+    store.save_vote(&Vote::new(raft::Term(7), 3)).await.expect("written");
     let forced = raft::Options { force_new_cluster: true, ..options("a", &THREE) };
     let forced = Running::start(&Net::default(), forced, &store).await;
     // The others are silent for longer than DNS caches their names.

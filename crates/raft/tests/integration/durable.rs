@@ -11,15 +11,15 @@ use crate::journal::{Journal, RAISE, SHORT, Volume};
 use crate::support::{Net, Running, THREE, blank, leader, let_pass, options, stored, until, whole};
 
 /// Three machines. The first member leads at first.
-struct Site {
-    net: Net,
-    disks: [Disk; 3],
-    volumes: [Arc<Volume>; 3],
-    limits: LogLimits,
+pub struct Site {
+    pub net: Net,
+    pub disks: [Disk; 3],
+    pub volumes: [Arc<Volume>; 3],
+    pub limits: LogLimits,
 }
 
 impl Site {
-    async fn in_format_2(limits: LogLimits) -> (Self, Vec<Running<Journal>>) {
+    pub async fn in_format_2(limits: LogLimits) -> (Self, Vec<Running<Journal>>) {
         let site = Self { net: Net::default(), disks: Default::default(), volumes: Default::default(), limits };
         let members = vec![site.start(0).await, site.start(1).await, site.start(2).await];
         whole(&members, 3).await;
@@ -28,14 +28,14 @@ impl Site {
         (site, members)
     }
 
-    async fn start(&self, at: usize) -> Running<Journal> {
+    pub async fn start(&self, at: usize) -> Running<Journal> {
         let options = Options { snapshot_after: Some(10), ..options(THREE[at], &THREE) };
         let store = stored(&self.disks[at]);
         Running::start_durable(&self.net, options, store, &self.volumes[at], self.limits).await.expect("it starts")
     }
 
     /// Starts a member that must stop itself, and must not start again. Returns the reason.
-    async fn final_fault(&self, at: usize) -> String {
+    pub async fn final_fault(&self, at: usize) -> String {
         let mut member = self.start(at).await;
         let reason = member.ended().await;
         member.kill().await;
@@ -46,7 +46,7 @@ impl Site {
     }
 
     /// The records in the log of a member.
-    fn on_disk(&self, at: usize) -> Vec<String> {
+    pub fn on_disk(&self, at: usize) -> Vec<String> {
         let read = Machine::<Journal>::read_stopped(stored(&self.disks[at].copy()), self.volumes[at].clone());
         read.expect("readable").records
     }
@@ -63,7 +63,7 @@ impl Site {
     }
 }
 
-async fn agree(members: &[Running<Journal>]) {
+pub async fn agree(members: &[Running<Journal>]) {
     let records = leader(members).await.journal();
     until("equal states", || members.iter().all(|member| member.journal() == records)).await;
 }
@@ -209,60 +209,6 @@ async fn a_write_waits_at_most_10_ms_if_either_follower_falls_silent() {
             waited += began.elapsed().saturating_sub(Duration::from_millis(1));
         }
         assert!(waited <= Duration::from_millis(10), "{waited:?} without {silent}");
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_member_whose_disk_was_restored_from_an_older_copy_stops() {
-    for is_idle in [true, false] {
-        let (mut site, mut members) = Site::in_format_2(SHORT).await;
-        let copy = (site.disks[2].copy(), site.volumes[2].copy());
-        members[0].write("1").await;
-        agree(&members).await;
-        members.remove(2).kill().await;
-        (site.disks[2], site.volumes[2]) = copy;
-        if !is_idle {
-            members[0].write("2").await;
-        }
-        let reason = site.final_fault(2).await;
-        assert!(reason.contains("restored from an older copy"), "{reason}");
-        members[0].write("3").await;
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_member_keeps_the_committed_entries_that_its_new_leader_lacks() {
-    let (mut site, members) = Site::in_format_2(SHORT).await;
-    let copy = (site.disks[1].copy(), site.volumes[1].copy());
-    site.net.cut_off("c");
-    for record in ["1", "2", "3"] {
-        members[0].write(record).await;
-    }
-    for member in members {
-        member.kill().await;
-    }
-    (site.disks[1], site.volumes[1]) = copy;
-    site.net.mend();
-    let members = [site.start(1).await, site.start(2).await];
-    leader(&members).await.write("other").await;
-    let reason = site.final_fault(0).await;
-    assert!(reason.starts_with("replaced: the leader lacks the acknowledged entries"), "{reason}");
-    assert_eq!(site.on_disk(0), [RAISE, "1", "2", "3"]);
-}
-
-#[tokio::test(start_paused = true)]
-async fn writes_go_on_under_the_same_leader_while_disks_are_slow() {
-    let sync = Duration::from_millis(1400);
-    for (slow, most) in [(0..1, sync / 10), (1..2, sync / 10), (0..3, 3 * sync)] {
-        let (site, members) = Site::in_format_2(SHORT).await;
-        let mut leadership = members[0].node.leadership();
-        leadership.mark_unchanged();
-        site.disks[slow.clone()].iter().for_each(|disk| disk.harm(Some(Harm::Slow(sync))));
-        for _ in 0..40 {
-            tokio::time::timeout(most, members[0].write("1")).await.unwrap_or_else(|_| panic!("{slow:?} are slow"));
-            let_pass(sync / 4).await;
-        }
-        assert!(!leadership.has_changed().expect("it runs"), "{slow:?} are slow");
     }
 }
 

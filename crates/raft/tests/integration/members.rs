@@ -254,12 +254,12 @@ async fn a_leader_that_hands_over_takes_no_more_records_and_members() {
 
 #[tokio::test(start_paused = true)]
 async fn leadership_is_handed_over_in_one_election_although_disks_are_slow() {
-    let disks = THREE.map(|_| Disk::default());
-    let mut members = cluster_on(&Net::default(), &THREE, &disks).await;
+    let (net, disks) = (Net::default(), THREE.map(|_| Disk::default()));
+    let mut members = cluster_on(&net, &THREE, &disks).await;
     // A leader that was elected less than this time ago votes for no successor.
     let_pass(VOTER_LEASE).await;
     let leads = take_leader(&mut members);
-    let term = leads.node.status().term;
+    let elections = net.elections();
     for disk in &disks {
         disk.harm(Some(Harm::Slow(Duration::from_millis(300))));
     }
@@ -267,7 +267,8 @@ async fn leadership_is_handed_over_in_one_election_although_disks_are_slow() {
     leads.node.transfer_leadership().await;
     // Followers of a lost leader start an election after 2.8 s at the earliest.
     assert!(since.elapsed() < Duration::from_millis(2800), "it took {:?}", since.elapsed());
-    assert_eq!(leader(&members).await.node.status().term, term + 1);
+    leader(&members).await;
+    assert_eq!(net.elections(), elections + 1);
 }
 
 /// Kubernetes stops several members at about the same time if it reduces their number.
@@ -380,14 +381,14 @@ async fn a_member_does_not_leave_the_election_to_one_with_a_shorter_log() {
 /// Otherwise a slow disk would cause one election after another.
 #[tokio::test(start_paused = true)]
 async fn a_member_does_not_stand_for_election_while_its_disk_stores_its_vote_for_another_one() {
-    let disks = THREE.map(|_| Disk::default());
-    let mut members = cluster_on(&Net::default(), &THREE, &disks).await;
+    let (net, disks) = (Net::default(), THREE.map(|_| Disk::default()));
+    let mut members = cluster_on(&net, &THREE, &disks).await;
     let mut tasks = JoinSet::new();
     for member in &members {
         tasks.spawn(CampaignTask::new(member.node.clone()).run(CancellationToken::new()));
     }
     let lost = take_leader(&mut members);
-    let term = lost.node.status().term;
+    let elections = net.elections();
     // The member with the lower node id stands first.
     let voter = members.iter().max_by_key(|member| member.node.number()).expect("two remain").node.member();
     let disk = &disks[THREE.iter().position(|name| *name == voter.name).expect("one of them")];
@@ -396,7 +397,8 @@ async fn a_member_does_not_stand_for_election_while_its_disk_stores_its_vote_for
     // The voter is asked after 1.8 s and would stand itself after 2.1 s. The candidate waits for 1 s.
     let_pass(Duration::from_millis(2300)).await;
     disk.harm(None);
-    assert_eq!(leader(&members).await.node.status().term, term + 1);
+    leader(&members).await;
+    assert_eq!(net.elections(), elections + 1);
 }
 
 /// A leader lists a new voter before a majority has stored it.

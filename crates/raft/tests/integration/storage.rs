@@ -55,7 +55,7 @@ async fn the_store_in_memory_passes_openrafts_suite() {
 async fn vote_node_id_and_cluster_survive_a_restart() {
     let folder = tempfile::tempdir().expect("a folder");
     let file = folder.path().join("below").join("raft.redb");
-    let vote = Vote::new(7, 3);
+    let vote = Vote::new(raft::Term(7), 3);
     let mut store = Store::open(Some(&file)).expect("it opens");
     let first = store.identify().expect("readable");
     assert_eq!(first.cluster, None);
@@ -75,7 +75,7 @@ async fn acknowledged_votes_and_entries_survive_a_power_loss() {
         let disk = Disk::default();
         let mut store = stored(&disk);
         let identity = store.identify().expect("readable");
-        let vote = Vote::new(7, 3);
+        let vote = Vote::new(raft::Term(7), 3);
         store.save_vote(&vote).await.expect("written");
         let entry = |index| Entry { log_id: log_id(7, 3, index), payload: EntryPayload::Blank };
         for index in 0..written {
@@ -234,13 +234,13 @@ async fn a_snapshot_from_the_leader_is_on_the_disk_when_it_is_installed() {
 
 #[tokio::test]
 async fn a_full_disk_refuses_entries_and_votes_and_keeps_the_earlier_ones() {
-    let (disk, vote) = (Disk::default(), Vote::new(7, 3));
+    let (disk, vote) = (Disk::default(), Vote::new(raft::Term(7), 3));
     let mut store = stored(&disk);
     store.save_vote(&vote).await.expect("written");
     store.blocking_append((0..3).map(entry)).await.expect("written");
     disk.harm(Some(Harm::Full));
     store.blocking_append([entry(3)]).await.expect_err("there is no space");
-    store.save_vote(&Vote::new(8, 4)).await.expect_err("there is no space");
+    store.save_vote(&Vote::new(raft::Term(8), 4)).await.expect_err("there is no space");
     drop(store);
     disk.harm(None);
     let mut again = stored(&disk);

@@ -72,6 +72,8 @@ struct Lines {
     snapshots: usize,
     /// Appends that were sent, including heartbeats.
     appends: usize,
+    /// The terms in which members have asked for votes.
+    terms: BTreeSet<u64>,
     /// Requests that were sent to [`ANY_MEMBER`].
     balanced: usize,
     /// Large messages need some time.
@@ -119,6 +121,11 @@ impl Net {
         self.0.lock().appends
     }
 
+    /// How many elections have begun in which the candidate needed another vote.
+    pub fn elections(&self) -> usize {
+        self.0.lock().terms.range(1..).count()
+    }
+
     /// All members reach each other again.
     pub fn mend(&self) {
         let mut lines = self.0.lock();
@@ -143,6 +150,9 @@ impl Transport for Net {
                 let begins = matches!(&request.body, Some(wire::request::Body::Snapshot(part)) if part.offset == 0);
                 lines.snapshots += usize::from(begins);
                 lines.appends += usize::from(matches!(&request.body, Some(wire::request::Body::Append(_))));
+                if let Some(wire::request::Body::Vote(asked)) = &request.body {
+                    lines.terms.extend(asked.vote.map(|vote| vote.term));
+                }
                 let answers_late = lines.slow.contains(&request.to_name);
                 let service = if address == ANY_MEMBER {
                     lines.balanced += 1;
@@ -318,6 +328,12 @@ pub async fn whole<A>(members: &[Running<A>], voters: usize) {
     .await;
 }
 
+pub async fn kill_all<A>(members: Vec<Running<A>>) {
+    for member in members {
+        member.kill().await;
+    }
+}
+
 /// Removes the leader from `members`.
 pub fn take_leader(members: &mut Vec<Running>) -> Running {
     let leader = members.iter().position(Running::leads).expect("somebody leads");
@@ -331,5 +347,5 @@ pub async fn leader<A>(members: &[Running<A>]) -> &Running<A> {
 }
 
 pub fn log_id(term: u64, node_id: u64, index: u64) -> raft::LogId {
-    raft::LogId::new(openraft::impls::leader_id_adv::LeaderId { term, node_id }, index)
+    raft::LogId::new(openraft::impls::leader_id_adv::LeaderId { term: raft::Term(term), node_id }, index)
 }

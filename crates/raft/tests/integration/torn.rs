@@ -8,7 +8,7 @@ use raft::Store;
 use tempfile::TempDir;
 
 use crate::journal::{Journal, RAISE, SHORT, Volume, reopened};
-use crate::support::{Net, Running, THREE, leader, options, until, whole};
+use crate::support::{Net, Running, THREE, kill_all, leader, options, until, whole};
 
 /// Three machines with real files.
 struct Site {
@@ -52,12 +52,6 @@ impl Site {
     }
 }
 
-async fn kill_all(members: Vec<Running<Journal>>) {
-    for member in members {
-        member.kill().await;
-    }
-}
-
 /// Only the first member keeps the record `committed`: the third never got it, and the second has lost it. Returns the
 /// last term.
 async fn stopped_with_one_copy() -> (Site, u64) {
@@ -80,10 +74,12 @@ async fn all_get_the_committed_record(members: &[Running<Journal>]) {
 
 #[tokio::test]
 async fn a_member_that_lost_a_committed_record_elects_nobody_without_it() {
-    let (site, term) = stopped_with_one_copy().await;
+    let (site, mut term) = stopped_with_one_copy().await;
     let mut members = vec![site.start(1).await, site.start(2).await];
-    let has_tried_twice = || members[1].node.status().term >= term + 2;
-    until("an outcome of elections", || has_tried_twice() || members.iter().any(Running::leads)).await;
+    for _ in 0..2 {
+        until("an election", || members[1].node.status().term > term || members.iter().any(Running::leads)).await;
+        term = members[1].node.status().term;
+    }
     assert!(!members.iter().any(Running::leads), "a member without the record leads");
     members.push(site.start(0).await);
     all_get_the_committed_record(&members).await;
@@ -121,6 +117,23 @@ async fn a_member_with_a_torn_log_votes_again_once_it_has_followed_a_leader() {
     until("it has caught up", || members[2].journal().len() == 4).await;
     members.remove(0).kill().await;
     leader(&members).await.write("without the first").await;
+}
+
+#[tokio::test]
+async fn a_member_that_knows_what_it_had_synced_abstains_only_if_its_log_lacks_some_of_that() {
+    for (bytes, abstains) in [(99, false), (-3, true)] {
+        let (site, mut members) = Site::new().await;
+        let member = members.remove(0);
+        until("its disk is idle", || member.node.synced().is_some()).await;
+        let synced = member.node.synced();
+        member.kill().await;
+        site.resize_log(0, bytes).await;
+        site.net.cut_off("a");
+        let store = Store::reopen(&site.file(0), synced).expect("it opens");
+        let started =
+            Running::<Journal>::start_durable(&site.net, options("a", &THREE), store, &site.volumes[0], SHORT);
+        assert_eq!(started.await.expect("it starts").node.status().abstains, abstains);
+    }
 }
 
 /// In format 1 the entries are in redb, which takes a flipped bit in its last commit for a power cut.

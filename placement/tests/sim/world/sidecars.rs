@@ -11,7 +11,6 @@ use crate::Fault;
 use crate::chance::between;
 use crate::lease::TIMER;
 use crate::ms;
-use crate::replica::Process;
 use crate::stream::{Heard, acknowledgement, report};
 
 /// How long 1.17 waits for the UPDATE after a LOCK.
@@ -199,8 +198,10 @@ impl Cluster {
         self.pods[who].was_greedy = true;
         let draw = self.roll(&[13, who as u64, u64::try_from(now.as_micros()).expect("a minute")]);
         self.schedule(now + between(draw, ms(2), ms(30)), Happening::Greed(who, until));
-        if self.fault == Fault::Flood {
-            self.replicas.iter_mut().flatten().filter(|process| process.leads()).for_each(Process::flood);
+        if self.fault == Fault::SaturatedDisks {
+            for index in 0..self.replicas.len() {
+                self.harm(index, Some(testkit::disk::Harm::Slow(ms(1400))));
+            }
         }
         let types: Vec<_> = (0..TYPES.len()).map(|bit| draw >> (20 + bit) & 1 == 1).collect();
         self.retype(who, &types)

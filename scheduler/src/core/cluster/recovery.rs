@@ -12,6 +12,11 @@ use raft::{ClusterId, Health};
 /// replica that is the only one does not wait.
 const ELECTION: Duration = Duration::from_secs(6);
 
+/// The advice for a disk that reports errors. After a failed write, ext4 and XFS refuse all others until they are mounted
+/// again, which the restart of a container does not do.
+pub const REMOUNT: &str =
+    "if they last, delete this pod but keep its volume claim, so that the volume is mounted again";
+
 /// What the replica that runs the command knows.
 pub struct Situation<'a> {
     /// The reports of all replicas, with this replica's first.
@@ -60,9 +65,7 @@ impl Situation<'_> {
         let is_sound_voter = |it: &Report| !it.health.needs_repair() && matches!(it.role, Role::Leads | Role::Follows);
         match (me.health, leaders().find(is_foreign), leaders().next()) {
             (Health::Full, ..) => Step::Refuse("the volume is full: free or enlarge it".into()),
-            (Health::Unavailable, ..) => {
-                Step::Hindered("the disk reports errors: wait for their end, or replace the volume".into())
-            }
+            (Health::Unavailable, ..) => Step::Hindered(format!("the disk reports errors: {REMOUNT}")),
             (_, Some(other), _) if is_sound_voter(me) => self.beside(other),
             _ if is_sound_voter(me) => Step::Done,
             (health, ..) if self.is_alone && health.needs_repair() => bootstrap(me),
@@ -104,10 +107,21 @@ impl Situation<'_> {
             return bootstrap(me);
         }
         if let Some(Report { name, health, .. }) = self.reports.iter().find(|it| it.health.may_pass()) {
-            let health = health.name();
+            let remedy =
+                if *health == Health::Full { "enlarge it" } else { "delete that pod but keep its volume claim" };
             return Step::Hindered(format!(
-                "no replica leads, and the volume of {name} is {health}: mend it, or give it up with `--new-cluster \
-                 --accept-loss`"
+                "no replica leads, and the volume of {name} is {}: {remedy}. As a last resort, give it up with \
+                 `--new-cluster --accept-loss`",
+                health.name()
+            ));
+        }
+        // Terms and lengths do not show which of two histories has the newer jobs.
+        if let Some(Report { name, .. }) = self.reports.iter().find(|it| it.has_other_history) {
+            return Step::Refuse(format!(
+                "no replica leads, and {name} has another history, as after a restore of volumes. Bring back any replica that \
+                 does not answer. If you cannot, run `scheduler repair --new-cluster --accept-loss` on {}, and then restore \
+                 the jobs of the store that {name} keeps",
+                me.name
             ));
         }
         if let Some(unread) = self.reports.iter().find(|it| it.role == Role::Closed && it.holdings.is_none()) {
@@ -167,11 +181,11 @@ mod tests {
         let mut all = vec![Report { name: name.into(), ..Report::default() }];
         for health in Health::ALL.into_iter().filter(|health| !health.may_pass()) {
             for (last, missing) in [(None, 0), (Some(5), 0), (Some(9), 0), (Some(9), 2)] {
-                let last = last.map(|index| LogId::new(raft::Vote::new(1, 1).leader_id, index));
+                let last = last.map(|index| LogId::new(raft::Vote::new(raft::Term(1), 1).leader_id, index));
                 let role = if health.needs_repair() { Role::Closed } else { Role::Waits };
                 let (holdings, is_outdated) =
                     (Some(Holdings { cluster: None, last, missing }), health == Health::Replaced);
-                all.push(Report { name: name.into(), role, health, cluster: None, holdings, is_outdated });
+                all.push(Report { name: name.into(), role, health, holdings, is_outdated, ..Report::default() });
             }
         }
         all
@@ -193,6 +207,17 @@ mod tests {
                     assert_eq!(matches!(step(&reports, 0, true), Step::Refuse(_)), named != 0, "{reports:?}");
                 }
             }
+        }
+    }
+
+    #[test]
+    fn no_store_is_called_better_than_one_with_another_history() {
+        let last_of = |name: &str| states(name).into_iter().rfind(|it| it.health == Health::Sound).expect("a state");
+        let reports = [last_of("0"), Report { has_other_history: true, ..last_of("1") }];
+        for new_cluster in [false, true] {
+            assert!(
+                matches!(step(&reports, 0, new_cluster), Step::Refuse(advice) if advice.contains("1 has another history"))
+            );
         }
     }
 

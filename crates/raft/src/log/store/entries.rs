@@ -135,8 +135,7 @@ impl Store {
     pub(super) fn drop_until(&self, last: LogId) -> Io<()> {
         self.write(Durability::Immediate, |write| {
             write.open_table(LOG)?.retain_in(..=last.index, |_, _| false)?;
-            write.open_table(META)?.insert(PURGED, codec::log_id(&last).encode_to_vec().as_slice())?;
-            Ok(())
+            self.put_purged(&mut write.open_table(META)?, last)
         })?;
         self.finish_purge()
     }

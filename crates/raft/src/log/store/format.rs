@@ -74,8 +74,9 @@ impl Store {
         }
         if let Some(tail) = tail {
             // Verify the rest of the log first, so that a log that is also damaged is left unchanged.
-            StoppedWal::read(folder, torn.unwrap_or_default())?;
-            self.drop_tail(&tail, folder)?;
+            let last_row = StoppedWal::read(folder, torn.unwrap_or_default())?.last_index();
+            let last = last_row.max(self.log_state()?.last_log_id.map(|id| id.index));
+            self.drop_tail(&tail, last, folder)?;
         }
         let wal = Wal::open(folder)?;
         self.shared.wal.get_or_init(|| wal);

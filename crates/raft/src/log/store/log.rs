@@ -5,30 +5,45 @@
 
 use std::fmt::Debug;
 use std::ops::{Bound, Range, RangeBounds};
+use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::{LogState, OptionalSend, RaftLogReader};
 use prost::Message;
 use redb::Durability;
+use tokio::time::Instant;
 
 use super::entries::BATCH_BYTES;
+use super::tail::size;
 use super::wal::Flushed;
-use super::{Io, PURGED, Store, VOTE};
+use super::{HANGS_AFTER, Io, PURGED, SLOW_SYNC, Store, VOTE};
 use crate::transport::codec;
 use crate::types::{Entry, LogId, StorageError, Types, Vote};
 
+/// Longer than any write of a vote, because a node whose disk hangs stops after 30 s.
+const UNTIL_STORED: Duration = Duration::from_hours(1);
+
 impl Store {
+    /// Whether the disk is storing a vote. That also holds for as long again afterwards, which gives the next member in the
+    /// election time to begin its own write.
+    pub(crate) fn is_voting(&self) -> bool {
+        self.shared.voting_until.lock().is_some_and(|until| Instant::now() < until)
+    }
+
     /// Reads the entries in `range` from memory and the disk, stopping once they add up to at least `most` bytes.
-    /// Unless `most` is `usize::MAX`, the result may also end early, where the cached entries begin.
+    /// If they come from both, each part is limited by itself.
     async fn read(&self, range: Range<u64>, most: usize) -> Result<Vec<Entry>, StorageError> {
         let recent = self.shared.tail.lock().read(&range, most);
         let older = range.start..recent.first().map_or(range.end, |entry| entry.log_id.index);
         if older.is_empty() && !recent.is_empty() {
             return Ok(recent);
         }
+        let end = older.end;
         let read = self.run(move |store| store.entries(older, most)).await;
         let mut entries = read.map_err(|e| self.failed(e))?;
-        if most == usize::MAX || entries.is_empty() {
+        let reaches_recent = entries.last().is_none_or(|last| last.log_id.index + 1 == end);
+        if reaches_recent && entries.iter().map(size).sum::<usize>() < most {
             entries.extend(recent);
         }
         Ok(entries)
@@ -85,14 +100,19 @@ impl RaftLogStorage<Types> for Store {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), StorageError> {
+        *self.shared.voting_until.lock() = Some(Instant::now() + UNTIL_STORED);
         self.flush().await?;
-        let vote = codec::vote(vote).encode_to_vec();
-        let save = move |store: &Self| store.put(VOTE, &vote, Durability::Immediate);
-        self.run(save).await.map_err(|e| self.failed(e))
+        let (vote, began) = (codec::vote(vote).encode_to_vec(), Instant::now());
+        self.run(move |store| store.put(VOTE, &vote, Durability::Immediate)).await.map_err(|e| self.failed(e))?;
+        let took = began.elapsed();
+        self.shared.is_slow.store(took > SLOW_SYNC, Ordering::Relaxed);
+        *self.shared.voting_until.lock() = Some(Instant::now() + took.min(HANGS_AFTER));
+        Ok(())
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), StorageError> {
         *self.shared.committed.lock() = committed;
+        self.shared.history.lock().commit(committed);
         Ok(())
     }
 
@@ -113,6 +133,7 @@ impl RaftLogStorage<Types> for Store {
     async fn truncate_after(&mut self, last: Option<LogId>) -> Result<(), StorageError> {
         self.flush().await?;
         self.shared.queue.lock().flushed = last;
+        self.shared.history.lock().truncate(last);
         self.run(move |store| store.drop_since(last.map_or(0, |id| id.index + 1))).await.map_err(|e| self.failed(e))
     }
 

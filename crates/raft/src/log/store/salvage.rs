@@ -13,7 +13,7 @@ use proto::raft::v1 as wire;
 use super::entries::entry_in;
 use super::overlay::Overlay;
 use super::wal_files::StoppedWal;
-use super::{Io, LOG_END, Medium, SNAPSHOT, Store, builder};
+use super::{Io, LOG_END, Medium, SNAPSHOT, Shared, Store, builder};
 use crate::core::{Holdings, Lineage};
 use crate::transport::codec;
 use crate::types::{ClusterId, Entry, LogId};
@@ -125,7 +125,7 @@ impl Remains {
 /// Reads whatever is readable of the redb file.
 fn read_file(file: &Path) -> Io<Remains> {
     let opened = Overlay::open(file).and_then(|overlay| builder().create_with_backend(overlay));
-    let store = Store::prepare("", opened, Medium::Overlay, None).map_err(std::io::Error::other)?;
+    let store = Store::prepare("", opened, Medium::Overlay, Shared::default()).map_err(std::io::Error::other)?;
     let snapshot = store.get::<wire::Snapshot>(SNAPSHOT).unwrap_or_default();
     let entries = store.entries(0..u64::MAX, usize::MAX).unwrap_or_default();
     Ok(Remains {

@@ -75,8 +75,14 @@ impl Store {
         self.faults.has(Health::Torn)
     }
 
-    pub(super) fn set_torn(&self) -> Io<()> {
+    fn set_torn(&self) -> Io<()> {
         self.mark(TORN, true).map(|()| self.faults.found(torn()))
+    }
+
+    /// Marks a log that has lost the entries after the index `last` as torn, unless they are known to be unacknowledged.
+    pub(super) fn doubt_after(&self, last: Option<u64>) -> Io<()> {
+        let has_all_synced = self.shared.synced_before.is_some_and(|synced| Some(synced) <= last);
+        if has_all_synced { Ok(()) } else { self.set_torn() }
     }
 
     /// Marks the log as torn if redb rolled back its last commit when it was opened, because that commit may have been
@@ -170,9 +176,9 @@ impl Store {
     pub(crate) fn compare_files(&self) -> Result<(), StorageError> {
         let compare = || -> Io<_> {
             let vote = self.get::<wire::Vote>(VOTE)?.unwrap_or_default().term;
-            let term = self.last()?.map_or(0, |last| last.log_id.leader_id.term);
+            let term = self.last()?.map_or(0, |last| last.log_id.leader_id.term.0);
             let next = self.get::<wire::LogId>(PURGED)?.map_or(0, |id| id.index + 1);
-            let first = self.entries(0..u64::MAX, 1)?.first().map(|first| first.log_id.index);
+            let first = self.id_from(0)?.map(|first| first.index);
             let first = first.max(self.wal().and_then(Wal::purged).map(|index| index + 1)).unwrap_or_default();
             Ok(if vote < term {
                 Some(format!("the vote is of term {vote}, but the log has entries of term {term}"))
@@ -191,16 +197,24 @@ impl Store {
     ///
     /// A crash can cause this while a checkpoint is installed, or after the others committed entries that this disk was
     /// still writing. But so can an old copy of the log, hence the torn mark. For the only voter this fails with a
-    /// fault instead, because it applies no entry before its own log has it.
+    /// fault instead, because it applies no entry before its own log has it. It also fails if the log has another
+    /// entry in the place of `applied`.
     pub(crate) fn catch_up_with(&self, applied: LogId, is_only_voter: bool) -> Result<(), StorageError> {
+        self.shared.history.lock().commit(Some(applied));
         let last = self.log_state().map_err(|e| self.failed(e))?.last_log_id.map(|last| last.index);
+        let fail = |what: String| {
+            self.faults.found(lost(what.clone()));
+            Err(io::Error::other(what))
+        };
         match last.filter(|last| *last < applied.index) {
             Some(last) if is_only_voter => {
-                let what = format!("the log ends with entry {last}, but it had entry {} before", applied.index);
-                self.faults.found(lost(what.clone()));
-                Err(io::Error::other(what))
+                fail(format!("the log ends with entry {last}, but it had entry {} before", applied.index))
             }
-            Some(_) => self.set_torn().and_then(|()| self.drop_until(applied)).map_err(|e| self.failed(e)),
+            Some(_) => self.doubt_after(last).and_then(|()| self.drop_until(applied)).map_err(|e| self.failed(e)),
+            None if last.is_some() && self.history(|history| history.lacks(applied)) => fail(format!(
+                "the checkpoint has another entry {} than the log: they are of different copies",
+                applied.index
+            )),
             None => Ok(()),
         }
     }

@@ -167,6 +167,11 @@ impl StoppedWal {
         }
     }
 
+    /// The index of the last row.
+    pub fn last_index(&self) -> Option<u64> {
+        self.rows.keys().next_back().copied()
+    }
+
     /// The first row in the range.
     pub fn first_in(&self, range: Range<u64>) -> io::Result<Option<Row>> {
         let first = self.rows.range(range.start..).next().filter(|(index, _)| range.contains(*index));

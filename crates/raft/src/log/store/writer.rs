@@ -18,7 +18,7 @@ use crate::async_runtime::Runtime;
 use crate::types::{Entry, LogId, StorageError, Work};
 
 /// The disk counts as hanging while a single write has been in flight for longer than this.
-const HANGS_AFTER: Duration = Duration::from_secs(5);
+pub(crate) const HANGS_AFTER: Duration = Duration::from_secs(5);
 /// Backpressure limit: a leader delays new proposals while more than this many bytes are queued for its disk. Commits
 /// alone would not slow it down, because its followers may be much faster than that disk.
 const MAX_WAITING: usize = 8 << 20;
@@ -35,6 +35,9 @@ impl Store {
     /// immediately.
     pub(super) async fn begin_append(&self, entries: Vec<Entry>, callback: Flushed) {
         self.shared.tail.lock().append(&entries);
+        for entry in &entries {
+            self.shared.history.lock().append(entry.log_id);
+        }
         let add = |batch: &mut Batch| {
             batch.bytes += entries.iter().map(size).sum::<usize>();
             batch.entries.extend(entries);
@@ -76,6 +79,12 @@ impl Store {
     /// if openraft itself were blocked on the disk.
     pub(crate) fn hangs(&self) -> bool {
         self.shared.queue.lock().busy_since.is_some_and(|since| since.elapsed() > HANGS_AFTER)
+    }
+
+    /// Returns the index of the last synced entry, unless a write is in flight.
+    pub(crate) fn synced(&self) -> Option<u64> {
+        let queue = self.shared.queue.lock();
+        queue.flushed.filter(|_| queue.busy_since.is_none()).map(|id| id.index)
     }
 
     async fn submit(&self, add: impl FnOnce(&mut Batch)) {
