@@ -178,8 +178,11 @@ func restoredVolumes(d *draft) {
 
 func restoredAfterGrowth(d *draft) {
 	d.add(OldCopy, 1, 1, 0).AwaitsService = true
+	if d.IntN(2) == 0 {
+		d.add(Kill, 0.9, d.between(1, 12), d.followers()...)
+	}
 	// This snapshot is never used. It keeps the next episode away until the replica has started.
-	d.add(Snapshot, 15, 0, 0)
+	d.add(Snapshot, 16, 0, 0)
 }
 
 // slowElection ends the leader of a cluster whose disks have become slow, perhaps while nothing was written.

@@ -5,11 +5,12 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
+	"strings"
 
 	"robustness/bed"
 )
 
-var advice = regexp.MustCompile("run `scheduler repair --new-cluster` on (r[0-9]|the replica with the best store)")
+var advice = regexp.MustCompile("run `scheduler repair (--new-cluster[ a-z-]*)` on (r[0-9]|the replica with the best store)")
 
 // isRepairedByPerson does what the product advises. That must make the cluster whole, with the jobs of the best store.
 func (t *trial) isRepairedByPerson() bool {
@@ -54,7 +55,7 @@ func (t *trial) followAdvice(reachable []*bed.Replica) (failure error) {
 			failure = err
 			if advised := advice.FindStringSubmatch(bed.LastLine(output)); advised != nil && !hasFounded {
 				hasFounded = true
-				if err := t.found(advised[1], reachable); err != nil {
+				if err := t.found(advised, reachable); err != nil {
 					return err
 				}
 			}
@@ -66,16 +67,14 @@ func (t *trial) followAdvice(reachable []*bed.Replica) (failure error) {
 	return failure
 }
 
-// found makes a new cluster on the named replica. That may only now find its own damage, and name a better one.
-func (t *trial) found(name string, reachable []*bed.Replica) (err error) {
+// found makes a new cluster as a match of advice says. That replica may only now find its own damage, and name a better one.
+func (t *trial) found(advised []string, reachable []*bed.Replica) (err error) {
 	for range reachable {
 		var output string
-		output, err = t.repair(t.founder(name, reachable), "--new-cluster")
-		advised := advice.FindStringSubmatch(bed.LastLine(output))
-		if err == nil || advised == nil {
+		output, err = t.repair(t.founder(advised[2], reachable), strings.Fields(advised[1])...)
+		if advised = advice.FindStringSubmatch(bed.LastLine(output)); err == nil || advised == nil {
 			break
 		}
-		name = advised[1]
 	}
 	return err
 }

@@ -112,7 +112,7 @@ func (f fault) replaceFiles(r *bed.Replica, random *rand.Rand) (end func()) {
 		defer r.Release()
 		hasGoneOn := f.lastWrite().Began.After(down)
 		defer f.lock()()
-		if old.isOfFormerSize && f.Kind != plan.Wipe && !f.isAlone {
+		if old.isOfFormerSize && f.Kind != plan.Wipe && !(f.isAlone && hasGoneOn) {
 			// The former voters may be a majority of their own, and reach none of the others.
 			f.account.beUnsafe(down)
 		} else if hasGoneOn {

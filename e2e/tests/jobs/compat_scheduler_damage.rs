@@ -1,6 +1,8 @@
 //! The files of the scheduler are damaged. One replica at a time is repaired without a person, while an application
-//! schedules and gets jobs. If most are damaged, they change nothing until `scheduler repair --new-cluster`.
+//! schedules and gets jobs. If most are damaged, they change nothing until `scheduler repair --new-cluster`. At last
+//! all volumes are restored from snapshots.
 
+mod snapshots;
 mod volumes;
 
 use std::time::Duration;
@@ -263,7 +265,7 @@ async fn one_damaged_replica_heals_itself_and_a_damaged_majority_waits_for_the_r
             let repaired = Box::pin(stage.is_repaired_after_the_damage_of(count));
             repaired.await.with_context(|| format!("{count} damaged replicas"))?;
         }
-        Ok(())
+        Box::pin(stage.is_restored_from_snapshots()).await.context("the restore from snapshots")
     })
     .await
 }

@@ -34,6 +34,10 @@ byte=$(od -A n -t u1 -j $((size / 2)) -N 1 "$file")
 printf "\\$(printf %o $(($byte ^ 1)))" | dd of="$file" bs=1 seek=$((size / 2)) conv=notrunc,nocreat status=none
 echo "byte $((size / 2)) of $file""#;
 
+/// A snapshot is a copy beside the volume, on the node's own disk.
+const SNAPSHOT: &str = r#"rm -rf "$0.snapshot"; cp --archive "$0" "$0.snapshot""#;
+const RESTORE: &str = r#"cd /; find "$0" -mindepth 1 -delete; cp --archive "$0.snapshot/." "$0"; rm -r "$0.snapshot""#;
+
 /// Volumes in the memory of the nodes. They are removed when this is dropped.
 pub struct SmallVolumes(Cluster);
 
@@ -136,6 +140,16 @@ impl Volume {
             Part::Table => "*/tables/*",
         };
         self.run(FLIP, pattern).map(|place| say(format!("flipped a bit in {}", place.trim())))
+    }
+
+    /// Copies all files. The replica must be suspended, so that they are of one moment.
+    pub fn take_snapshot(&self) -> Result<()> {
+        self.run(SNAPSHOT, "").map(drop)
+    }
+
+    /// Replaces all files by those of the snapshot. The replica must not run.
+    pub fn restore_snapshot(&self) -> Result<()> {
+        self.run(RESTORE, "").map(drop)
     }
 
     /// Inode and path of each file.
