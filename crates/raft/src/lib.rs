@@ -112,7 +112,8 @@ pub const LEADER_LEASE: Duration = Duration::from_millis(1200);
 /// this value as its maximum election timeout.
 pub const VOTER_LEASE: Duration = Duration::from_millis(1800);
 /// Lower bound of the random election timeout, whose upper bound is `VOTER_LEASE`. A follower starts an election when
-/// `VOTER_LEASE` and then this timeout have passed. A candidate retries after the timeout alone.
+/// `VOTER_LEASE` and then this timeout have passed. A candidate retries after the timeout alone. Both also need
+/// Pre-Vote's consent.
 const MIN_ELECTION_TIMEOUT: Duration = Duration::from_secs(1);
 const HEARTBEAT: Duration = Duration::from_millis(250);
 /// How long a member must be unreachable to count as permanently gone, if the configured member list does not name it.

@@ -1,13 +1,14 @@
 //! Carries requests to other members over gRPC.
 //!
-//! This directory has both ends of the Raft port: `network` sends requests, and `service` answers them. A request names
-//! the sender's cluster and the member that it is meant for.
+//! This directory has both ends of the Raft port: `network` and `peer` send requests, and `service` answers them. A
+//! request names the sender's cluster and the member that it is meant for.
 
 pub mod batching;
 mod client;
 pub mod codec;
 pub mod credentials;
 pub mod network;
+mod peer;
 pub mod server;
 pub mod service;
 pub mod uplink;

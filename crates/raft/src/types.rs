@@ -29,14 +29,14 @@ pub type StoredMembership = alias::StoredMembershipOf<Types>;
 
 /// A Raft term. Each election raises it by a random step, so that no log id is issued twice.
 ///
-/// A member whose volume was restored has forgotten the terms in which it led. With steps of 1 it would soon lead in one of
-/// them again, and write different entries under the same ids. No member could then tell the two logs apart.
+/// A member whose volume was restored has forgotten the terms in which it led. With steps of 1 it would soon lead in
+/// one of them again, and write different entries under the same ids. No member could then tell the two logs apart.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Term(pub u64);
 
 impl Term {
-    /// The largest step. A forgotten term is hit with a chance of 1 in 16 million, and half a billion elections still give
-    /// a number that JSON readers keep exact.
+    /// The largest step. A forgotten term is hit with a chance of 1 in 16 million, and half a billion elections still
+    /// give a number that JSON readers keep exact.
     const MAX_STEP: u64 = 1 << 24;
 }
 

@@ -32,7 +32,8 @@ pub enum Restart {
 
 impl Restart {
     pub const VARIABLE: &str = "DAPRCP_SCHEDULER_RESTART";
-    /// The variable that passes on the index of the last entry that was synced to the store. See [`raft::Store::reopen`].
+    /// The variable that passes on the index of the last entry that was synced to the store. See
+    /// [`raft::Store::reopen`].
     pub const SYNCED: &str = "DAPRCP_SCHEDULER_RESTART_SYNCED";
 
     /// The restart that should follow the failure of a task. `None` if the store has no fault, and so is not the cause.

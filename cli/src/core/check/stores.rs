@@ -118,7 +118,7 @@ pub fn damage(facts: &Facts, scheduler: &Service) -> Option<Verdict> {
         if let Some(message) = listed("waiting for a disk that reports errors", &with("unavailable")) {
             return Some(Verdict::warning(
                 message,
-                "if the errors last, delete these pods but keep their volume claims, so that the volumes are mounted again",
+                "if the errors last, delete these pods but keep their volume claims, which mounts the volumes again",
                 DAMAGE,
             ));
         }

@@ -1,9 +1,9 @@
 //! Decides whether two logs have the same history, from the leaders that wrote them.
 //!
-//! Raft assumes that no member forgets what it has acknowledged. Once volumes are restored from snapshots, a majority may
-//! go on from an earlier point, and the members then have different committed entries. No log id is issued twice (see
-//! [`Term`](crate::Term)), so two logs are equal up to an entry if both have its id. A [`History`] can tell that for the
-//! purged entries too.
+//! Raft assumes that no member forgets what it has acknowledged. Once volumes are restored from snapshots, a majority
+//! may go on from an earlier point, and the members then have different committed entries. No log id is issued twice
+//! (see [`Term`](crate::Term)), so two logs are equal up to an entry if both have its id. A [`History`] can tell that
+//! for the purged entries too.
 
 use crate::types::LogId;
 
@@ -13,8 +13,9 @@ const MAX_LEADERS: usize = 128;
 /// The ids of all entries of a log, in short form, and how far they are known to be committed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct History {
-    /// The last entry of each leader, in the order of the log. The first element may be any entry, and the ids before it
-    /// are unknown. For example, `[1-0, 1-7, 5-9]` means that leader 1 wrote the entries 0 to 7, and leader 5 wrote 8 and 9.
+    /// The last entry of each leader, in the order of the log. The first element may be any entry, and the ids before
+    /// it are unknown. For example, `[1-0, 1-7, 5-9]` means that leader 1 wrote the entries 0 to 7, and leader 5 wrote
+    /// 8 and 9.
     pub ends: Vec<LogId>,
     /// The last entry that is known to be committed.
     pub committed: Option<LogId>,
@@ -41,8 +42,8 @@ impl History {
         other.committed.is_some_and(|id| self.lacks(id))
     }
 
-    /// Whether another log lacks an entry that this one knows to be committed. The evidence is that log's history, if its
-    /// member has sent one, and some `ids` of its entries.
+    /// Whether another log lacks an entry that this one knows to be committed. The evidence is that log's history, if
+    /// its member has sent one, and some `ids` of its entries.
     pub fn is_contradicted(&self, theirs: Option<&Self>, mut ids: impl Iterator<Item = LogId>) -> bool {
         // A torn log can end before its commit index, and cannot compare the entries that it has lost.
         let known = self.committed.zip(self.last()).map(|(committed, last)| committed.index.min(last.index));
@@ -50,7 +51,8 @@ impl History {
             || ids.any(|id| Some(id.index) <= known && self.lacks(id))
     }
 
-    /// Whether the member with this log would vote for the `candidate`: Raft's rule, and no committed entry is given up.
+    /// Whether the member with this log would vote for the `candidate`: Raft's rule, and no committed entry is given
+    /// up.
     pub fn would_elect(&self, candidate: &Self) -> bool {
         candidate.last() >= self.last() && !candidate.lacks_committed_of(self)
     }
@@ -97,8 +99,8 @@ impl History {
         self.committed = self.committed.max(id);
     }
 
-    /// Records that a snapshot covers the entries up to `last`. If the log lacks that entry, the snapshot replaces the log,
-    /// and its history is taken from `source`, that of the snapshot's sender.
+    /// Records that a snapshot covers the entries up to `last`. If the log lacks that entry, the snapshot replaces the
+    /// log, and its history is taken from `source`, that of the snapshot's sender.
     pub fn cover(&mut self, last: LogId, source: &Self) {
         if self.lacks(last) {
             self.ends = source.until(last).ends;

@@ -5,8 +5,8 @@
 //! Members of earlier releases do not answer openraft's Pre-Vote requests, so this task polls the voters with status
 //! probes instead.
 //!
-//! A new term also voids the votes that slow disks are still storing. So a member that is storing one does not count toward
-//! a majority, and an election gets as much time as the disks need.
+//! A new term also voids the votes that slow disks are still storing. So a member that is storing one does not count
+//! toward a majority, and an election gets as much time as the disks need.
 
 use std::collections::BTreeSet;
 use std::pin::pin;
@@ -67,9 +67,9 @@ impl PreVoteTask {
 
     /// Probes all configured members, so that a node whose volume was restored learns what it has missed.
     ///
-    /// If its log names it as the only voter, it needs nobody's answer for an election. It then gives members that are still
-    /// starting [`PATIENCE`] to answer, unless it has just been forced to go on alone, or its service regularly shrinks to one
-    /// voter.
+    /// If its log names it as the only voter, it needs nobody's answer for an election. It then gives members that are
+    /// still starting [`PATIENCE`] to answer, unless it has just been forced to go on alone, or its service regularly
+    /// shrinks to one voter.
     async fn ask_all(&self) -> Result<(), BoxError> {
         let (node, others) = (&self.node, self.node.local().addresses.others());
         if !node.local().had_log() || others.is_empty() {
@@ -125,8 +125,8 @@ impl Node {
 
     /// Whether this node may become a candidate.
     ///
-    /// It may not while another voter has a committed entry that it lacks. Normally it could not win then anyway. But after
-    /// a restore it could, and that entry would be lost.
+    /// It may not while another voter has a committed entry that it lacks. Normally it could not win then anyway. But
+    /// after a restore it could, and that entry would be lost.
     pub(crate) fn is_eligible(&self) -> bool {
         let store = self.store();
         let is_behind = self.liveness().missed().is_some_and(|id| store.history(|own| own.lacks(id)));

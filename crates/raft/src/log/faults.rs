@@ -10,8 +10,8 @@ use parking_lot::Mutex;
 
 use crate::core::{Fault, Health};
 
-/// How `EIO` and `EROFS` appear in `Display` and `Debug` output. They are matched as text, because libraries pass on nothing
-/// else. `EROFS` counts because ext4 becomes read-only after a failed write of its journal.
+/// How `EIO` and `EROFS` appear in `Display` and `Debug` output. They are matched as text, because libraries pass on
+/// nothing else. `EROFS` counts because ext4 becomes read-only after a failed write of its journal.
 const DISK_ERRORS: [&str; 4] = ["(os error 5)", "Os { code: 5,", "(os error 30)", "Os { code: 30,"];
 
 /// The known faults of a store. Only the first of each kind is kept, since later ones may be its consequences. Clones

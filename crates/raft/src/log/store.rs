@@ -72,7 +72,8 @@ const CLUSTER: &str = "cluster";
 const FORCED: &str = "replaced";
 const VOTE: &str = "vote";
 const PURGED: &str = "purged";
-/// The [`History`] of the purged entries. It counts only if it ends with `PURGED`, because earlier releases do not update it.
+/// The [`History`] of the purged entries. It counts only if it ends with `PURGED`, because earlier releases do not
+/// update it.
 const HISTORY: &str = "history";
 const COMMITTED: &str = "committed";
 const SNAPSHOT: &str = "snapshot";
@@ -152,7 +153,8 @@ struct Shared {
     offered: Mutex<History>,
     /// Until when the member counts as voting. See [`Store::is_voting`].
     voting_until: Mutex<Option<tokio::time::Instant>>,
-    /// The index of the last entry that the previous process had synced, if it has passed that on. See [`Store::reopen`].
+    /// The index of the last entry that the previous process had synced, if it has passed that on. See
+    /// [`Store::reopen`].
     synced_before: Option<u64>,
     queue: Mutex<Queue>,
     /// The last sync took longer than [`SLOW_SYNC`].
@@ -183,8 +185,9 @@ impl Store {
         Self::reopen(file, None)
     }
 
-    /// Opens the database `file`. `synced` is the result of [`Node::synced`](crate::Node::synced) in the last process that
-    /// used it, if that is known. No later entry was acknowledged, so the member still votes after it has dropped one.
+    /// Opens the database `file`. `synced` is the result of [`Node::synced`](crate::Node::synced) in the last process
+    /// that used it, if that is known. No later entry was acknowledged, so the member still votes after it has dropped
+    /// one.
     pub fn reopen(file: &Path, synced: Option<u64>) -> Result<Self, OpenError> {
         if let Some(folder) = file.parent() {
             std::fs::create_dir_all(folder)

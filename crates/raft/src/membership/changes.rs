@@ -217,7 +217,8 @@ impl MembershipChanges {
 
     /// Removes all node ids with the name of `damaged`, so that this member may discard its store. Refuses if the
     /// leader's store is damaged too, or the member does not confirm its damage. Also refuses to remove a voter if
-    /// another voter or configured member is missing, and the remaining reachable voters are no majority of all of them.
+    /// another voter or configured member is missing, and the remaining reachable voters are no majority of all of
+    /// them.
     pub(crate) async fn remove_damaged(&self, damaged: &Member) -> Result<(), Status> {
         let (peers, _changing) = (&self.peers, self.changing.lock().await);
         let asked = peers.liveness.now();

@@ -163,8 +163,8 @@ fn config(snapshot_after: u64) -> Result<Config, ConfigError> {
         heartbeat_interval: millis(HEARTBEAT),
         election_timeout_min: millis(MIN_ELECTION_TIMEOUT),
         election_timeout_max: millis(VOTER_LEASE),
-        // An append is limited by the bytes that the store reads at once. A follower syncs once for each append, so a limit
-        // on entries would let a slow disk fall behind.
+        // An append is limited by the bytes that the store reads at once. A follower syncs once for each append, so a
+        // limit on entries would let a slow disk fall behind.
         max_payload_entries: u32::MAX.into(),
         // The Pre-Vote task turns elections on.
         enable_elect: false,

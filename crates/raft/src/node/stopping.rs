@@ -85,8 +85,8 @@ impl Node {
         }
     }
 
-    /// Returns the index of the last entry that this node has synced, for [`Store::reopen`](crate::Store::reopen). Call it
-    /// after [`Node::close`]. It is `None` if the disk is still writing.
+    /// Returns the index of the last entry that this node has synced, for [`Store::reopen`](crate::Store::reopen). Call
+    /// it after [`Node::close`]. It is `None` if the disk is still writing.
     pub fn synced(&self) -> Option<u64> {
         self.store().synced()
     }

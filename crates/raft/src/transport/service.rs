@@ -194,7 +194,8 @@ impl PeerService {
         Some(Holdings { cluster: self.local.cluster().filter(|_| log.last_log.is_some()), last: log.last_log, missing })
     }
 
-    /// Checks that a leader has the entries that this member knows to be committed. `ids` are some of that leader's entries.
+    /// Checks that a leader has the entries that this member knows to be committed. `ids` are some of that leader's
+    /// entries.
     ///
     /// A leader without them can be elected after volumes were restored, and this store may have their only copy. If a
     /// majority follows that leader, this store is permanently barred from Raft. Otherwise only the request is refused,
@@ -284,8 +285,8 @@ impl PeerService {
 
     /// Delays a `candidate` until this member may vote, if it has told Pre-Vote that it has no leader.
     ///
-    /// openraft's lease for the last leader can last a little longer, for example after a start. A refusal would then cost an
-    /// election timeout, because the next candidate may draw a lower term than the refused one.
+    /// openraft's lease for the last leader can last a little longer, for example after a start. A refusal would then
+    /// cost an election timeout, because the next candidate may draw a lower term than the refused one.
     async fn await_end_of_lease(&self, candidate: Vote) -> Result<(), Status> {
         if self.liveness.follows_leader() {
             return Ok(());
@@ -303,8 +304,8 @@ impl PeerService {
         Ok(())
     }
 
-    /// Whether a candidate whose log ends with `last` has all that this member knows to be committed. If this member's log
-    /// is torn, the candidate's must also be known to be the longest.
+    /// Whether a candidate whose log ends with `last` has all that this member knows to be committed. If this member's
+    /// log is torn, the candidate's must also be known to be the longest.
     fn may_elect(&self, last: LogId, candidate: &Sender) -> bool {
         !self.store.history(|own| own.is_contradicted(candidate.history.as_ref(), [last].into_iter()))
             && (!self.store.is_torn() || self.liveness.is_longest_log(last))

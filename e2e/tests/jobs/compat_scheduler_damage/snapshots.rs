@@ -16,8 +16,8 @@ use super::{LIMIT, REPLICAS, Replica, Stage, distant_job};
 const JOBS: usize = 5;
 
 impl Stage<'_> {
-    /// The snapshots are seconds apart, and the pod with the latest one starts late. No job of any snapshot may be missing
-    /// afterwards, and none that was stored since.
+    /// The snapshots are seconds apart, and the pod with the latest one starts late. No job of any snapshot may be
+    /// missing afterwards, and none that was stored since.
     pub(super) async fn is_restored_from_snapshots(&self) -> Result<()> {
         say("all volumes are restored from snapshots");
         let mut replicas: Vec<_> = self.replicas.iter().collect();

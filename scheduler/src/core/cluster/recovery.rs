@@ -12,8 +12,8 @@ use raft::{ClusterId, Health};
 /// replica that is the only one does not wait.
 const ELECTION: Duration = Duration::from_secs(6);
 
-/// The advice for a disk that reports errors. After a failed write, ext4 and XFS refuse all others until they are mounted
-/// again, which the restart of a container does not do.
+/// The advice for a disk that reports errors. After a failed write, ext4 and XFS refuse all others until they are
+/// mounted again, which the restart of a container does not do.
 pub const REMOUNT: &str =
     "if they last, delete this pod but keep its volume claim, so that the volume is mounted again";
 
@@ -118,9 +118,9 @@ impl Situation<'_> {
         // Terms and lengths do not show which of two histories has the newer jobs.
         if let Some(Report { name, .. }) = self.reports.iter().find(|it| it.has_other_history) {
             return Step::Refuse(format!(
-                "no replica leads, and {name} has another history, as after a restore of volumes. Bring back any replica that \
-                 does not answer. If you cannot, run `scheduler repair --new-cluster --accept-loss` on {}, and then restore \
-                 the jobs of the store that {name} keeps",
+                "no replica leads, and {name} has another history, as after a restore of volumes. Bring back any \
+                 replica that does not answer. If you cannot, run `scheduler repair --new-cluster --accept-loss` on \
+                 {}, and then restore the jobs of the store that {name} keeps",
                 me.name
             ));
         }
@@ -215,9 +215,8 @@ mod tests {
         let last_of = |name: &str| states(name).into_iter().rfind(|it| it.health == Health::Sound).expect("a state");
         let reports = [last_of("0"), Report { has_other_history: true, ..last_of("1") }];
         for new_cluster in [false, true] {
-            assert!(
-                matches!(step(&reports, 0, new_cluster), Step::Refuse(advice) if advice.contains("1 has another history"))
-            );
+            let Step::Refuse(advice) = step(&reports, 0, new_cluster) else { panic!("a store is chosen") };
+            assert!(advice.contains("1 has another history"), "{advice}");
         }
     }
 

@@ -15,7 +15,8 @@ impl Store {
         look(&self.shared.history.lock())
     }
 
-    /// Notes the history of a leader whose snapshot is about to be installed, so that it replaces this log's history too.
+    /// Notes the history of a leader whose snapshot is about to be installed, so that it replaces this log's history
+    /// too.
     pub(crate) fn offer_history(&self, history: History) {
         *self.shared.offered.lock() = history;
     }

@@ -25,8 +25,8 @@ use crate::types::{Entry, LogId, StorageError, Types, Vote};
 const UNTIL_STORED: Duration = Duration::from_hours(1);
 
 impl Store {
-    /// Whether the disk is storing a vote. That also holds for as long again afterwards, which gives the next member in the
-    /// election time to begin its own write.
+    /// Whether the disk is storing a vote. That also holds for as long again afterwards, which gives the next member in
+    /// the election time to begin its own write.
     pub(crate) fn is_voting(&self) -> bool {
         self.shared.voting_until.lock().is_some_and(|until| Instant::now() < until)
     }
