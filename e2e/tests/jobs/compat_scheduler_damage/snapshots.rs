@@ -43,7 +43,10 @@ impl Stage<'_> {
 
         let mut kept = Vec::new();
         for replica in &replicas {
-            wait_for(&format!("{} runs", replica.name), LIMIT, async || replica.status().await.map(Some)).await?;
+            let runs = async || Ok((replica.get("/healthz").await?.status == 200).then_some(()));
+            wait_for(&format!("{} runs", replica.name), LIMIT, runs).await?;
+        }
+        for replica in &replicas {
             kept.extend(self.repair(replica)?.map(|store| (replica, store)));
         }
         let [(replica, store)] = &kept[..] else { anyhow::bail!("{} stores are kept, and not one", kept.len()) };
