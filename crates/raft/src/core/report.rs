@@ -56,7 +56,8 @@ pub struct Report {
     pub holdings: Option<Holdings>,
     /// Whether the store's cluster has been replaced by another one.
     pub is_outdated: bool,
-    /// Whether the member's log differs so much from that of the asking member that neither would elect the other.
+    /// Whether this member and the one that collects the reports have different histories, as after a restore of
+    /// volumes. Neither would then vote for the other.
     pub has_other_history: bool,
 }
 

@@ -19,8 +19,8 @@ use crate::types::{Contact, Metrics};
 
 /// Interval of checks whether the leader is lost.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
-/// Delay between the candidacies of two consecutive members. It is enough for the earlier one to get the vote of the
-/// later.
+/// Delay between the candidacies of two consecutive members. Within it, the first candidate normally gets the second
+/// member's vote, which ends that member's candidacy before it begins.
 const DELAY_PER_MEMBER: Duration = Duration::from_millis(300);
 
 /// Makes this node a candidate when its leader is lost. For services that need a new leader sooner than openraft

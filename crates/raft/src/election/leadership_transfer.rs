@@ -108,6 +108,7 @@ impl Node {
                     tracing::info!(successor = successor.member.name, "leadership handed over");
                     return true;
                 }
+                // While this node's own disk stores a vote, the election is still under way.
                 if !self.store().is_voting() || Instant::now() >= limit {
                     break;
                 }

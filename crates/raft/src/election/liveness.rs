@@ -202,11 +202,11 @@ impl Liveness {
     }
 
     /// Records that another voter has the committed entry `id`, which this node lacks.
-    pub fn misses(&self, id: LogId) {
+    pub fn note_missed(&self, id: LogId) {
         self.signs.lock().missed = Some((id, self.now()));
     }
 
-    /// Returns the entry of [`Liveness::misses`], unless its voter has not reported it for [`GONE_AFTER`].
+    /// Returns a committed entry that this node lacked when another voter reported it, within the last [`GONE_AFTER`].
     pub fn missed(&self) -> Option<LogId> {
         self.signs.lock().missed.filter(|(_, at)| self.now() < *at + GONE_AFTER).map(|(id, _)| id)
     }

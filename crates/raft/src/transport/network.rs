@@ -157,11 +157,12 @@ impl Peers {
             && ClusterId::parse(&state.cluster) == self.local.cluster()
             && self.store.history(|own| own.lacks(committed) && !theirs.lacks_committed_of(own))
         {
-            self.liveness.misses(committed);
+            self.liveness.note_missed(committed);
         }
     }
 
-    /// Whether the log of a member of this cluster differs so much from this node's that neither would elect the other.
+    /// Whether the member that replied with `state` is of this cluster but has another history, so that neither it nor
+    /// this node would vote for the other.
     pub(crate) fn disagrees(&self, state: &wire::ProbeReply) -> bool {
         ClusterId::parse(&state.cluster) == self.local.cluster()
             && !self.store.history(|own| own.can_agree_with(&codec::history_in(state)))

@@ -298,7 +298,7 @@ impl PeerService {
             .map_err(stopped)?;
         let is_of_another = ![self.local.id, candidate.leader_id.node_id].contains(&own.leader_id.node_id);
         if let Some(renewed) = renewed.filter(|_| own.is_committed() && is_of_another && candidate > own) {
-            // The lease includes its last instant.
+            // No event signals the end of the lease. It includes its last instant, hence the extra millisecond.
             tokio::time::sleep((VOTER_LEASE + Duration::from_millis(1)).saturating_sub(renewed.elapsed())).await;
         }
         Ok(())

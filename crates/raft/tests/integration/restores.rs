@@ -68,7 +68,8 @@ async fn a_member_keeps_the_committed_entries_that_its_new_leader_lacks() {
     assert_eq!(site.on_disk(0), [RAISE, "1", "2", "3"]);
 }
 
-/// Of the two snapshots, the first is the later one, so the same member wins the first election after each restore.
+/// Members `a` and `b` are restored twice from the same snapshots. That of `a` is the later one, so `a` wins the first
+/// election both times.
 #[tokio::test(start_paused = true)]
 async fn a_member_with_other_entries_stops_although_the_same_member_has_led_in_both_histories() {
     // With few records the leader sends entries, and with many a snapshot.

@@ -21,7 +21,8 @@ use super::{HANGS_AFTER, Io, PURGED, SLOW_SYNC, Store, VOTE};
 use crate::transport::codec;
 use crate::types::{Entry, LogId, StorageError, Types, Vote};
 
-/// Longer than any write of a vote, because a node whose disk hangs stops after 30 s.
+/// How long a member counts as voting while the write of its vote is in flight. No write takes that long, because a
+/// node whose disk hangs stops after 30 s.
 const UNTIL_STORED: Duration = Duration::from_hours(1);
 
 impl Store {
