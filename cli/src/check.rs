@@ -154,7 +154,7 @@ pub async fn readiness(
 
 /// Gathers the facts, and retries while a webhook fails whose pod has only just become ready. Only another request can
 /// show that the API server reaches it by now.
-async fn settled_facts(
+pub async fn settled_facts(
     cluster: &Cluster,
     kubernetes: String,
     survey: impl Future<Output = Arc<Survey>> + Clone,

@@ -127,7 +127,7 @@ async fn control_plane(cluster: &Cluster, scope: Option<&str>) -> (Vec<Role>, Se
 }
 
 /// Gathers all evidence concurrently. `scope` is the namespace that `survey` covers, or `None` for all.
-async fn evidence(cluster: &Cluster, survey: &Survey, scope: Option<&str>, asked: Asked<'_>) -> Evidence {
+pub async fn evidence(cluster: &Cluster, survey: &Survey, scope: Option<&str>, asked: Asked<'_>) -> Evidence {
     let answers = async {
         let mut answers = match asked {
             Asked::All => ask_all(cluster, cluster, survey, |_| true).await,

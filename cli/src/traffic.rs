@@ -27,7 +27,7 @@ async fn scrape(cluster: &Cluster, pod: &Pod) -> (Seen<Scrape>, Instant) {
 }
 
 /// Scrapes all pods. Returns the results in the order of `pods`, each with the time at which it arrived.
-async fn scrape_all(cluster: &Cluster, pods: &[&Pod]) -> Vec<(Seen<Scrape>, Instant)> {
+pub async fn scrape_all(cluster: &Cluster, pods: &[&Pod]) -> Vec<(Seen<Scrape>, Instant)> {
     let scrapes: Vec<_> = pods.iter().map(|pod| scrape(cluster, pod)).collect();
     futures::stream::iter(scrapes).buffered(CONCURRENT).collect().await
 }
