@@ -3,12 +3,13 @@
 
 use k8s_openapi::api::apps::v1::{DaemonSet, Deployment, ReplicaSet, StatefulSet};
 use k8s_openapi::api::core::v1::Pod;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::cluster::Cluster;
+use crate::collection::Collection;
 use crate::core::facts::seen::{Seen, Unseen};
 use crate::core::restart::controller::{Controller, RESTARTED_AT, RESTARTED_BY_PLUGIN};
-use crate::core::restart::target::{Name, Target};
+use crate::core::restart::target::{self, Name, Target};
 
 /// The field manager for the restart annotations. Flux removes fields whose manager looks like kubectl, which would
 /// restart the workload a second time. It keeps the fields of this manager.
@@ -23,15 +24,22 @@ pub async fn targets(cluster: &Cluster, namespace: Option<&str>, labels: Option<
     Ok(Target::all(pods, &sets))
 }
 
-/// Reads the named Deployment, StatefulSet or DaemonSet. `None` for any other kind, which cannot be restarted.
+/// The workloads of the same kind and namespace as the named one. `None` for a kind that cannot be restarted.
+fn collection(cluster: &Cluster, name: &Name) -> Option<Collection<Value>> {
+    let namespace = Some(name.namespace.as_str());
+    match name.kind.as_str() {
+        "Deployment" => Some(cluster.objects::<Deployment>(namespace).json()),
+        "StatefulSet" => Some(cluster.objects::<StatefulSet>(namespace).json()),
+        "DaemonSet" => Some(cluster.objects::<DaemonSet>(namespace).json()),
+        _ => None,
+    }
+}
+
+/// Reads the named Deployment, StatefulSet or DaemonSet. `None` for any other kind.
 pub async fn controller(cluster: &Cluster, name: &Name) -> Seen<Option<Controller>> {
-    let (namespace, object) = (Some(name.namespace.as_str()), &name.object);
-    Ok(Some(match name.kind.as_str() {
-        "Deployment" => cluster.objects::<Deployment>(namespace).get(object).await?.into(),
-        "StatefulSet" => cluster.objects::<StatefulSet>(namespace).get(object).await?.into(),
-        "DaemonSet" => cluster.objects::<DaemonSet>(namespace).get(object).await?.into(),
-        _ => return Ok(None),
-    }))
+    let Some(workloads) = collection(cluster, name) else { return Ok(None) };
+    let controller = Controller::of(&name.kind, &workloads.get(&name.object).await?);
+    controller.map(Some).ok_or_else(|| Unseen::Failed(format!("the answer is no {}", name.kind)))
 }
 
 /// Reads one workload with its pods. The workload is read first, so that the list of pods is at least as recent as its
@@ -45,7 +53,16 @@ pub async fn target(cluster: &Cluster, name: &Name) -> Seen<Target> {
 
 /// Creates a pod of the workload in a dry run, and returns it as the injector and all other webhooks have changed it.
 pub async fn preview(cluster: &Cluster, target: &Target) -> Seen<Pod> {
-    cluster.objects::<Pod>(Some(&target.name.namespace)).preview(&target.preview()).await
+    let pods = || cluster.objects::<Pod>(Some(&target.name.namespace));
+    let template = if let Some(controller) = &target.controller {
+        controller.template.clone()
+    } else {
+        // The listed pod has lost the fields that its Rust type lacks. It is used only if it cannot be read again.
+        let listed = json!(target.pods.first());
+        let name = listed["metadata"]["name"].as_str().ok_or(Unseen::Absent)?;
+        target::template_of(pods().json().get(name).await.unwrap_or(listed))
+    };
+    pods().preview(&target::preview(&template)).await
 }
 
 /// Triggers a rollout by setting annotations in the pod template, as `kubectl rollout restart` does.
@@ -53,11 +70,6 @@ pub async fn restart(cluster: &Cluster, name: &Name) -> Seen<()> {
     let now = jiff::Timestamp::now();
     let annotations = json!({RESTARTED_AT: now, RESTARTED_BY_PLUGIN: now});
     let patch = &json!({"spec": {"template": {"metadata": {"annotations": annotations}}}});
-    let (namespace, object) = (Some(name.namespace.as_str()), &name.object);
-    match name.kind.as_str() {
-        "Deployment" => cluster.objects::<Deployment>(namespace).merge_as(FIELD_MANAGER, object, patch).await,
-        "StatefulSet" => cluster.objects::<StatefulSet>(namespace).merge_as(FIELD_MANAGER, object, patch).await,
-        "DaemonSet" => cluster.objects::<DaemonSet>(namespace).merge_as(FIELD_MANAGER, object, patch).await,
-        kind => Err(Unseen::Failed(format!("a {kind} cannot be restarted"))),
-    }
+    let workloads = collection(cluster, name).ok_or(Unseen::Failed(format!("a {} cannot be restarted", name.kind)))?;
+    workloads.merge_as(FIELD_MANAGER, &name.object, patch).await
 }

@@ -65,7 +65,8 @@ fn cluster(ids: &[&str], change: impl FnOnce(&mut World)) -> (ApiServer, Arc<Mut
         }
         let annotations = body["metadata"]["annotations"].clone();
         assert!(query.contains("dryRun=All") && annotations["sidecar-injector.dapr.io/preview"] == "true", "{uri}");
-        if annotations["dapr.io/app-id"] != "unseen" {
+        // The API server refuses a pod with a variable whose `valueFrom` is empty.
+        if annotations["dapr.io/app-id"] != "unseen" && !body.to_string().contains(r#""valueFrom":{}"#) {
             body["spec"]["containers"].as_array_mut().unwrap().push(json!({"name": "daprd", "image": NEW}));
         }
         body
@@ -116,6 +117,21 @@ fn the_plan_names_reasons_and_hazards_and_nothing_is_restarted_without_confirmat
     }
     assert_eq!(run(&mut server.dapr("restart --app typo --yes")).0, 2);
     assert!(restarted.lock().unwrap().is_empty());
+}
+
+#[test]
+fn the_dry_run_keeps_the_fields_of_a_newer_kubernetes() {
+    let from_file = json!({"fileKeyRef": {"volumeName": "settings", "path": "app.env", "key": "MODE"}});
+    let app = json!({"name": "app", "env": [{"name": "MODE", "valueFrom": from_file}]});
+    let (server, _) = cluster(&["bare", "cart"], |world| {
+        named(&mut world.objects, "cart")["spec"]["template"]["spec"]["containers"][0] = app.clone();
+        let bare = named(&mut world.objects, "bare-0");
+        bare["metadata"]["ownerReferences"] = json!([]);
+        bare["spec"]["containers"].as_array_mut().unwrap().push(app);
+    });
+    let (code, text) = run(&mut server.dapr("restart --dry-run"));
+    assert_eq!(code, 0, "{text}");
+    assert_has(&text, &["shop Deployment/cart image:", "shop Pod/bare-0 nothing would create the pod again image:"]);
 }
 
 #[test]

@@ -79,6 +79,9 @@ pub enum Hazard {
     OnDelete,
     #[error("with the strategy Recreate, all its pods stop at once")]
     Recreate,
+    /// The workload has an update strategy of a later Kubernetes. Contains the strategy's name.
+    #[error("with the unknown strategy {0}, all its pods may stop at once")]
+    UnknownStrategy(String),
     #[error("its rolling update lets all its pods stop at once")]
     AllUnavailable,
 }
@@ -102,6 +105,7 @@ impl Hazard {
             | Self::Partitioned
             | Self::OnDelete
             | Self::Recreate
+            | Self::UnknownStrategy(_)
             | Self::AllUnavailable => purpose == Restart,
         }
     }
@@ -131,7 +135,7 @@ mod tests {
             ("connected to placement", vec![NoPlacement]),
             ("pins", vec![Pinned]),
             ("paused", vec![Paused, Partitioned, OnDelete]),
-            ("Recreate", vec![Recreate, AllUnavailable]),
+            ("Recreate", vec![Recreate, UnknownStrategy(String::new()), AllUnavailable]),
         ] {
             for hazard in hazards {
                 let cells = [Watchdog, Stranded, ActorsMoved, OldRoot, EndingRoot, Restart]

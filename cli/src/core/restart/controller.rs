@@ -3,10 +3,13 @@
 
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::apps::v1::{DaemonSet, Deployment, StatefulSet};
-use k8s_openapi::api::core::v1::{PersistentVolumeClaimVolumeSource, PodTemplateSpec, Volume};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use rules::hazard::{Hazard, opts_out};
+use serde_json::{Value, json};
+
+use crate::core::facts::object::typed;
+use crate::core::output::words::items;
 
 /// The annotation of a pod template with which kubectl and this plugin restart a workload.
 pub const RESTARTED_AT: &str = "kubectl.kubernetes.io/restartedAt";
@@ -17,7 +20,9 @@ pub const RESTARTED_BY_PLUGIN: &str = "kubectl-dapr/restartedAt";
 
 #[derive(Clone, Debug)]
 pub struct Controller {
-    pub template: PodTemplateSpec,
+    /// The pod template as JSON. The Rust types would drop the fields of newer versions of Kubernetes, and the pod of
+    /// the dry run could be invalid without them.
+    pub template: Value,
     /// Why restarting the workload is unsafe or would have no effect, if there is such a reason.
     pub hazard: Option<Hazard>,
     /// Whether all pods of the workload have its current template.
@@ -52,84 +57,97 @@ fn stops_all(surge: i64, unavailable: i64, wanted: i32) -> Option<Hazard> {
     (wanted > 0 && unavailable.max((surge == 0).into()) >= wanted.into()).then_some(Hazard::AllUnavailable)
 }
 
-impl Controller {
-    /// Whether this plugin has restarted the workload within the last 24 hours, and the workload lacks available pods
-    /// now.
-    pub fn is_down_since_restart(&self, now: Timestamp) -> bool {
-        let annotations = self.template.metadata.as_ref().and_then(|metadata| metadata.annotations.as_ref());
-        let restarted = annotations.and_then(|all| all.get(RESTARTED_BY_PLUGIN)?.parse::<Timestamp>().ok());
-        !self.is_available && restarted.is_some_and(|at| now.duration_since(at) < SignedDuration::from_hours(24))
+/// Returns a hazard for every type of update strategy but `RollingUpdate`, which is the default.
+fn not_rolling(strategy: Option<String>) -> Option<Hazard> {
+    match strategy?.as_str() {
+        "RollingUpdate" => None,
+        "OnDelete" => Some(Hazard::OnDelete),
+        "Recreate" => Some(Hazard::Recreate),
+        other => Some(Hazard::UnknownStrategy(other.into())),
     }
 }
 
-impl From<Deployment> for Controller {
-    fn from(Deployment { metadata, spec, status }: Deployment) -> Self {
+/// The pod template of a workload. A StatefulSet's gets a volume for each claim template, as its pods do. Without them,
+/// a pod that mounts these volumes would be invalid in the dry run.
+fn template(spec: &Value) -> Value {
+    let mut template = spec["template"].clone();
+    for claim in items(&spec["volumeClaimTemplates"]) {
+        let (name, volumes) = (&claim["metadata"]["name"], &mut template["spec"]["volumes"]);
+        let claimed = json!({"name": name, "persistentVolumeClaim": {"claimName": name}});
+        *volumes = items(volumes).iter().filter(|volume| volume["name"] != *name).cloned().chain([claimed]).collect();
+    }
+    template
+}
+
+impl Controller {
+    /// Reads a Deployment, StatefulSet or DaemonSet. `None` if the object is not of this kind.
+    pub fn of(kind: &str, object: &Value) -> Option<Self> {
+        let template = template(&object["spec"]);
+        match kind {
+            "Deployment" => Some(Self::of_deployment(typed(object)?, template)),
+            "StatefulSet" => Some(Self::of_stateful_set(typed(object)?, template)),
+            "DaemonSet" => Some(Self::of_daemon_set(typed(object)?, template)),
+            _ => None,
+        }
+    }
+
+    /// The value of an annotation of the pod template.
+    pub fn annotation(&self, key: &str) -> Option<&str> {
+        self.template["metadata"]["annotations"][key].as_str()
+    }
+
+    /// Whether this plugin has restarted the workload within the last 24 hours, and the workload lacks available pods
+    /// now.
+    pub fn is_down_since_restart(&self, now: Timestamp) -> bool {
+        let restarted = self.annotation(RESTARTED_BY_PLUGIN).and_then(|at| at.parse::<Timestamp>().ok());
+        !self.is_available && restarted.is_some_and(|at| now.duration_since(at) < SignedDuration::from_hours(24))
+    }
+
+    fn of_deployment(Deployment { metadata, spec, status }: Deployment, template: Value) -> Self {
         let (spec, status) = (spec.unwrap_or_default(), status.unwrap_or_default());
         let (wanted, strategy) = (spec.replicas.unwrap_or(1), spec.strategy.unwrap_or_default());
         let update = strategy.rolling_update.unwrap_or_default();
         let (surge, unavailable) =
             (pods(update.max_surge, "25%", wanted, true), pods(update.max_unavailable, "25%", wanted, false));
-        let hazard = match strategy.type_.as_deref() {
-            _ if spec.paused == Some(true) => Some(Hazard::Paused),
-            Some("Recreate") => Some(Hazard::Recreate),
-            _ => stops_all(surge, unavailable, wanted),
-        };
+        let paused = (spec.paused == Some(true)).then_some(Hazard::Paused);
+        let hazard = paused.or(not_rolling(strategy.type_)).or(stops_all(surge, unavailable, wanted));
         let updated = status.updated_replicas.unwrap_or_default();
         Self {
-            template: spec.template,
+            template,
             hazard: owner(&metadata).or(hazard),
             is_updated: status.observed_generation >= metadata.generation
                 && updated >= wanted.max(status.replicas.unwrap_or_default()),
             is_available: status.available_replicas.unwrap_or_default() >= wanted,
         }
     }
-}
 
-impl From<StatefulSet> for Controller {
-    fn from(StatefulSet { metadata, spec, status }: StatefulSet) -> Self {
-        let (mut spec, status) = (spec.unwrap_or_default(), status.unwrap_or_default());
+    fn of_stateful_set(StatefulSet { metadata, spec, status }: StatefulSet, template: Value) -> Self {
+        let (spec, status) = (spec.unwrap_or_default(), status.unwrap_or_default());
         let (wanted, strategy) = (spec.replicas.unwrap_or(1), spec.update_strategy.unwrap_or_default());
         let update = strategy.rolling_update.unwrap_or_default();
         let hazard = match update.partition {
-            _ if strategy.type_.as_deref() == Some("OnDelete") => Some(Hazard::OnDelete),
             Some(1..) => Some(Hazard::Partitioned),
             _ if wanted == 1 => Some(Hazard::OneReplica),
             _ => stops_all(0, pods(update.max_unavailable, "1", wanted, true), wanted),
         };
-        // Add a volume for each claim template, as the StatefulSet controller does for each pod. Without them, a pod
-        // that mounts these volumes would be invalid in the dry run.
-        let volumes = spec.template.spec.get_or_insert_default().volumes.get_or_insert_default();
-        for name in spec.volume_claim_templates.into_iter().flatten().filter_map(|claim| claim.metadata.name) {
-            let claim = PersistentVolumeClaimVolumeSource { claim_name: name.clone(), read_only: None };
-            volumes.retain(|volume| volume.name != name);
-            volumes.push(Volume { name, persistent_volume_claim: Some(claim), ..Volume::default() });
-        }
         Self {
-            template: spec.template,
-            hazard: owner(&metadata).or(hazard),
+            template,
+            hazard: owner(&metadata).or(not_rolling(strategy.type_)).or(hazard),
             is_updated: status.observed_generation >= metadata.generation
                 && status.updated_replicas.unwrap_or_default() >= wanted,
             is_available: status.available_replicas.unwrap_or_default() >= wanted,
         }
     }
-}
 
-impl From<DaemonSet> for Controller {
-    fn from(DaemonSet { metadata, spec, status }: DaemonSet) -> Self {
+    fn of_daemon_set(DaemonSet { metadata, spec, status }: DaemonSet, template: Value) -> Self {
         let (spec, status) = (spec.unwrap_or_default(), status.unwrap_or_default());
         let (wanted, strategy) = (status.desired_number_scheduled, spec.update_strategy.unwrap_or_default());
         let update = strategy.rolling_update.unwrap_or_default();
-        let hazard = match strategy.type_.as_deref() {
-            Some("OnDelete") => Some(Hazard::OnDelete),
-            _ => stops_all(
-                pods(update.max_surge, "0", wanted, true),
-                pods(update.max_unavailable, "1", wanted, true),
-                wanted,
-            ),
-        };
+        let (surge, unavailable) =
+            (pods(update.max_surge, "0", wanted, true), pods(update.max_unavailable, "1", wanted, true));
         Self {
-            template: spec.template,
-            hazard: owner(&metadata).or(hazard),
+            template,
+            hazard: owner(&metadata).or(not_rolling(strategy.type_)).or(stops_all(surge, unavailable, wanted)),
             is_updated: status.observed_generation >= metadata.generation
                 && status.updated_number_scheduled.unwrap_or_default() >= wanted,
             is_available: status.number_available.unwrap_or_default() >= wanted,

@@ -4,15 +4,18 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt;
 
-use k8s_openapi::api::core::v1::{Pod, PodTemplateSpec};
+use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 use rules::hazard::{Hazard, opts_out};
 use rules::sidecar::annotations::IMAGE;
 use serde::Serialize;
+use serde_json::{Value, json};
 
 use super::controller::Controller;
 use super::sidecar::{Sidecar, container};
+use crate::core::facts::object::typed;
 use crate::core::facts::pod::SIDECAR;
+use crate::core::output::words::items;
 
 /// The label that the injector puts on each pod to which it has added a sidecar.
 const INJECTED: &str = "dapr.io/sidecar-injected";
@@ -103,48 +106,43 @@ impl Target {
         self.pods.iter().filter_map(app_id).collect()
     }
 
-    /// The controller's pod template. Without a controller, it is reconstructed from the first pod by removing the
-    /// sidecar.
-    fn template(&self) -> PodTemplateSpec {
-        if let Some(controller) = &self.controller {
-            return controller.template.clone();
-        }
-        let pod = self.pods.first().cloned().unwrap_or_default();
-        let mut spec = pod.spec.unwrap_or_default();
-        spec.containers.retain(|container| container.name != SIDECAR);
-        spec.init_containers.get_or_insert_default().retain(|container| container.name != SIDECAR);
-        (spec.node_name, spec.ephemeral_containers) = (None, None);
-        PodTemplateSpec { metadata: Some(pod.metadata), spec: Some(spec) }
-    }
-
     /// Why the workload must not be restarted, if there is such a reason.
     pub fn hazard(&self) -> Option<Hazard> {
-        let template = self.template();
-        let has_own = template.spec.as_ref().and_then(container).is_some();
+        let spec = self.controller.as_ref().and_then(|controller| typed(&controller.template["spec"]));
+        let has_own = spec.as_ref().and_then(container).is_some();
         if has_own || self.pods.iter().all(|pod| label(pod, INJECTED).is_none()) {
             return Some(Hazard::NotInjected);
         }
         if self.pods.iter().any(|pod| opts_out(&pod.metadata)) {
             return Some(Hazard::OptedOut);
         }
-        let image = template.metadata.and_then(|metadata| metadata.annotations?.remove(IMAGE.key));
         match (&self.controller, self.name.kind.as_str()) {
             (None, "Pod") => Some(Hazard::BarePod),
             (None, "Job") => Some(Hazard::Job),
             (None, kind) => Some(Hazard::Owned(kind.into())),
-            (Some(_), _) if image.is_some_and(|image| !image.is_empty()) => Some(Hazard::Pinned),
+            (Some(it), _) if it.annotation(IMAGE.key).is_some_and(|image| !image.is_empty()) => Some(Hazard::Pinned),
             (Some(controller), _) => controller.hazard.clone(),
         }
     }
+}
 
-    /// Builds the pod for the dry run that shows which sidecar a new pod of this workload would get.
-    pub fn preview(&self) -> Pod {
-        let PodTemplateSpec { metadata, spec } = self.template();
-        let ObjectMeta { labels, mut annotations, .. } = metadata.unwrap_or_default();
-        annotations.get_or_insert_default().insert(PREVIEW.into(), "true".into());
-        // Use a made-up name. The name of an existing pod is rejected even in a dry run, and without any name the pod
-        // of a StatefulSet may have no app ID.
-        let name = Some("dapr-restart-preview".into());
-        Pod { metadata: ObjectMeta { name, labels, annotations, ..ObjectMeta::default() }, spec, status: None }
+/// Reconstructs the template of a running pod, by removing its sidecar and its node.
+pub fn template_of(mut pod: Value) -> Value {
+    let spec = &mut pod["spec"];
+    for list in ["containers", "initContainers"] {
+        spec[list] = items(&spec[list]).iter().filter(|container| container["name"] != SIDECAR).cloned().collect();
     }
+    (spec["nodeName"], spec["ephemeralContainers"]) = (Value::Null, Value::Null);
+    pod
+}
+
+/// Builds the pod for the dry run that shows which sidecar a new pod of this template would get.
+pub fn preview(template: &Value) -> Value {
+    let (metadata, spec) = (&template["metadata"], &template["spec"]);
+    // Use a made-up name. The name of an existing pod is rejected even in a dry run, and without any name the pod of a
+    // StatefulSet may have no app ID.
+    let mut metadata =
+        json!({"name": "dapr-restart-preview", "labels": metadata["labels"], "annotations": metadata["annotations"]});
+    metadata["annotations"][PREVIEW] = "true".into();
+    json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec})
 }

@@ -1,5 +1,4 @@
 use jiff::SignedDuration;
-use k8s_openapi::api::apps::v1::{DaemonSet, Deployment, StatefulSet};
 use k8s_openapi::api::core::v1::Pod;
 use rules::hazard::Hazard;
 use rules::{Inventory, Object};
@@ -11,7 +10,7 @@ use super::plan::{Action, Entry, Facts};
 use super::reloads::Reloads;
 use super::rollout::{Outcome, Rollout};
 use super::sidecar::Sidecar;
-use super::target::Target;
+use super::target::{Target, preview, template_of};
 use crate::core::facts::certificate::Certificate;
 use crate::core::facts::seen::Unseen;
 use crate::core::health::AppHealth;
@@ -19,6 +18,10 @@ use crate::core::sample;
 
 fn typed<T: DeserializeOwned>(json: Value) -> T {
     serde_json::from_value(json).unwrap()
+}
+
+fn controller(kind: &str, object: &Value) -> Controller {
+    Controller::of(kind, object).unwrap()
 }
 
 fn owner(api_version: &str, kind: &str, name: &str) -> Value {
@@ -44,7 +47,7 @@ fn trusting(anchors: &str) -> Pod {
 fn target(pods: Vec<Pod>) -> Target {
     let set = typed(json!({"uid": "cart-1", "ownerReferences": owner("apps/v1", "Deployment", "cart")}));
     let mut target = Target::all(pods, &[set]).remove(0);
-    target.controller = (target.name.kind == "Deployment").then(|| Deployment::default().into());
+    target.controller = (target.name.kind == "Deployment").then(|| controller("Deployment", &json!({})));
     target
 }
 
@@ -110,8 +113,8 @@ fn a_sidecar_that_trusts_a_retired_root_is_restarted_once_the_injector_has_dropp
 
 #[test]
 fn strategies_that_stop_all_pods_or_replace_not_all_are_hazards() {
-    let deployment = |spec: Value| Controller::from(typed::<Deployment>(json!({"spec": spec}))).hazard;
-    let set = |spec: Value| Controller::from(typed::<StatefulSet>(json!({"spec": spec}))).hazard;
+    let deployment = |spec: Value| controller("Deployment", &json!({"spec": spec})).hazard;
+    let set = |spec: Value| controller("StatefulSet", &json!({"spec": spec})).hazard;
     let rolling =
         |most: Value| deployment(json!({"replicas": 2, "strategy": {"rollingUpdate": {"maxUnavailable": most}}}));
     let partition = |first: u8| set(json!({"replicas": 2, "updateStrategy": {"rollingUpdate": {"partition": first}}}));
@@ -124,7 +127,7 @@ fn strategies_that_stop_all_pods_or_replace_not_all_are_hazards() {
     let daemons = |nodes: u8, update: Value| {
         let (spec, status) =
             (json!({"updateStrategy": {"rollingUpdate": update}}), json!({"desiredNumberScheduled": nodes}));
-        Controller::from(typed::<DaemonSet>(json!({"spec": spec, "status": status}))).hazard
+        controller("DaemonSet", &json!({"spec": spec, "status": status})).hazard
     };
     let spare = json!({"maxSurge": 1, "maxUnavailable": 0});
     assert_eq!([without_surge(2), daemons(2, json!({})), daemons(1, spare)], [None, None, None]);
@@ -140,8 +143,10 @@ fn strategies_that_stop_all_pods_or_replace_not_all_are_hazards() {
         (set(json!({})), Hazard::OneReplica),
         (partition(1), Hazard::Partitioned),
         (set(on_delete.clone()), Hazard::OnDelete),
-        (Controller::from(typed::<DaemonSet>(json!({"spec": on_delete}))).hazard, Hazard::OnDelete),
-        (Controller::from(typed::<Deployment>(owned)).hazard, Hazard::Owned("Shop".into())),
+        (set(json!({"replicas": 3, "updateStrategy": {"type": "Recreate"}})), Hazard::Recreate),
+        (deployment(json!({"strategy": {"type": "InPlace"}})), Hazard::UnknownStrategy("InPlace".into())),
+        (controller("DaemonSet", &json!({"spec": on_delete})).hazard, Hazard::OnDelete),
+        (controller("Deployment", &owned).hazard, Hazard::Owned("Shop".into())),
     ] {
         assert_eq!(found, Some(expected));
     }
@@ -158,7 +163,7 @@ fn a_workload_is_remembered_for_a_day_if_its_restart_has_left_it_without_pods() 
         let annotations = json!({by: "1970-01-01T00:00:00Z"});
         let (spec, status) =
             (json!({"template": {"metadata": {"annotations": annotations}}}), json!({"availableReplicas": available}));
-        Controller::from(typed::<Deployment>(json!({"spec": spec, "status": status}))).is_down_since_restart(now)
+        controller("Deployment", &json!({"spec": spec, "status": status})).is_down_since_restart(now)
     };
     let own = "kubectl-dapr/restartedAt";
     assert_eq!([is_down(own, 23, 0), is_down(own, 24, 0), is_down(own, 1, 1)], [true, false, false]);
@@ -170,7 +175,7 @@ fn jobs_bare_pods_and_sidecars_of_others_are_hazards() {
     let with = |field: &str, value: Value| target(vec![pod("a", |pod| pod["metadata"][field] = value)]).hazard();
     assert_eq!(with("ownerReferences", owner("batch/v1", "Job", "a")), Some(Hazard::Job));
     let skip = json!({"restart.dapr.io/skip": "true"});
-    let annotated = Controller::from(typed::<Deployment>(json!({"metadata": {"annotations": skip}})));
+    let annotated = controller("Deployment", &json!({"metadata": {"annotations": skip}}));
     assert_eq!([annotated.hazard, with("annotations", skip)], [Some(Hazard::OptedOut), Some(Hazard::OptedOut)]);
     assert_eq!(with("ownerReferences", json!([])), Some(Hazard::BarePod));
     let foreign = with("ownerReferences", owner("apps.kruise.io/v1beta1", "StatefulSet", "a"));
@@ -180,13 +185,11 @@ fn jobs_bare_pods_and_sidecars_of_others_are_hazards() {
 
 #[test]
 fn the_preview_has_the_claims_of_a_stateful_set_and_not_the_sidecar_of_a_bare_pod() {
-    let mut bare = target(vec![pod("a", |pod| pod["metadata"]["ownerReferences"] = json!([]))]);
-    let preview = bare.preview();
-    assert!(Sidecar::of(&preview).is_none() && preview.metadata.uid.is_none());
-    assert_eq!(preview.metadata.annotations.unwrap()["dapr.io/app-id"], "cart");
-    let set: StatefulSet = typed(json!({"spec": {"volumeClaimTemplates": [{"metadata": {"name": "data"}}]}}));
-    bare.controller = Some(set.into());
-    assert_eq!(bare.preview().spec.unwrap().volumes.unwrap()[0].name, "data");
+    let bare: Pod = typed(preview(&template_of(json!(pod("a", |_| {})))));
+    assert!(Sidecar::of(&bare).is_none() && bare.metadata.uid.is_none());
+    assert_eq!(bare.metadata.annotations.unwrap()["dapr.io/app-id"], "cart");
+    let set = controller("StatefulSet", &json!({"spec": {"volumeClaimTemplates": [{"metadata": {"name": "data"}}]}}));
+    assert_eq!(preview(&set.template)["spec"]["volumes"][0]["name"], "data");
 }
 
 #[test]
