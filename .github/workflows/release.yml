@@ -45,8 +45,9 @@ jobs:
           docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$GH_TOKEN"
           make publish REGISTRY="ghcr.io/${GITHUB_REPOSITORY,,}" REVISION="$revision" \
             DOWNLOADS="$GITHUB_SERVER_URL/$GITHUB_REPOSITORY/releases/download/$GITHUB_REF_NAME"
-      - name: Publish the files
-        run: gh release create "$GITHUB_REF_NAME" --verify-tag --notes-file CHANGELOG.md target/dist/*
+      # A published release may be immutable, and would then refuse the plugins for macOS and Windows.
+      - name: Put the files into a draft of the release
+        run: gh release create "$GITHUB_REF_NAME" --draft --verify-tag --notes-file CHANGELOG.md target/dist/*
       - if: failure() || cancelled()
         uses: ./.github/actions/failure-logs
         with:
@@ -80,7 +81,19 @@ jobs:
           rustup target add ${{ matrix.target }}
           cargo build --locked --release --package cli --target ${{ matrix.target }}
           tar -czf "$ARCHIVE" LICENSE NOTICE -C target/${{ matrix.target }}/release ${{ matrix.program }}
-      - name: Publish it
-        run: gh release upload "$GITHUB_REF_NAME" "$ARCHIVE"
+      - name: Add it to the draft
+        run: gh release upload "$GITHUB_REF_NAME" "$ARCHIVE" --clobber
+        env:
+          GH_TOKEN: ${{ github.token }}
+
+  release:
+    needs: plugin
+    runs-on: ubuntu-24.04
+    timeout-minutes: 5
+    permissions:
+      contents: write
+    steps:
+      - name: Publish the draft
+        run: gh release edit "$GITHUB_REF_NAME" --repo "$GITHUB_REPOSITORY" --draft=false
         env:
           GH_TOKEN: ${{ github.token }}
