@@ -80,7 +80,8 @@ impl Publish {
         Ok(())
     }
 
-    /// The tag comes last, so it never names an image without a signature.
+    /// The tags come last, so they never name an image without a signature. The next revision takes over the tag
+    /// [`VERSION`]. The image then keeps that of the rising version, because some registries delete untagged images.
     fn push_image(&self, tools: &Tools, service: &str, digest: &str) -> Result<()> {
         let image = format!("{}/{service}@{digest}", self.dist.registry);
         say(format!("pushing {image}"));
@@ -93,7 +94,8 @@ impl Publish {
         output(Command::new(&tools.crane).arg("push").arg(layout.path()).arg(&image))
             .with_context(|| format!("push to {}; if it needs a login, run `docker login`", self.dist.registry))?;
         self.sign_pushed(tools, &image)?;
-        output(Command::new(&tools.crane).args(["tag", &image, VERSION])).map(drop)
+        let tag = |name: &str| output(Command::new(&tools.crane).args(["tag", &image, name])).map(drop);
+        tag(&self.dist.rising_version()).and_then(|()| tag(VERSION))
     }
 
     fn push_chart(&self, tools: &Tools, package: &str) -> Result<()> {

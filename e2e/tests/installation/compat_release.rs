@@ -4,6 +4,7 @@
 use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use cluster::Cluster;
@@ -16,12 +17,14 @@ use e2e::compat::{change_control_plane, control_plane_is_rolled_out, registry, v
 use e2e::traffic::jobs::JobApp;
 use e2e::trial::with_namespace;
 use programs::cache::Cache;
+use programs::command::output;
 use programs::conda::{COSIGN, CRANE, HELM_4};
 use programs::former;
 use programs::ours::{CONTROL_PLANE, workspace};
 use quickstart::test_sidecar;
 use release::VERSION;
 use release::architecture::Architecture;
+use release::compile::Programs;
 use release::dist::Dist;
 use release::publish::Publish;
 use serde_json::json;
@@ -37,6 +40,7 @@ e2e::tests! {
     EMPTY_CLUSTER.with(&[Crane, Cosign, Helm4]).about(&[]) => [
         a_published_release_is_signed_and_runs_from_its_registry,
     ],
+    PROCESSES.with(&[Crane, Cosign]).about(&[]) => [the_images_of_a_release_keep_a_tag_after_the_next_revision],
 }
 
 const VERIFY: &str = "cosign verify --key cosign.pub --insecure-ignore-tlog";
@@ -144,6 +148,35 @@ fn a_range_gets_the_newest_revision(terminal: &Terminal, dist: &Dist) -> Result<
         let shown = terminal
             .run(&format!("{} show chart {charts}/dapr --plain-http --version '~{VERSION}'", helm.display()))?;
         ensure!(shown.contains(&format!("version: {newest}")), "{shown}");
+    }
+    Ok(())
+}
+
+/// Some registries delete an image without a tag, although installations pin its digest.
+fn the_images_of_a_release_keep_a_tag_after_the_next_revision() -> Result<()> {
+    let (scratch, port, crane) = (tempfile::tempdir()?, free_port(), tool(&CRANE, "crane")?);
+    let (_running, folder) = (registry::start(port)?, scratch.path());
+    output(
+        Command::new(tool(&COSIGN, "cosign")?).arg("generate-key-pair").env("COSIGN_PASSWORD", "").current_dir(folder),
+    )?;
+    let first = Dist::of(format!("127.0.0.1:{port}/dapr").parse().map_err(anyhow::Error::msg)?, folder.join("dist"));
+    let mut images = String::new();
+    for revision in [None, Some(1)] {
+        for name in CONTROL_PLANE.iter().chain(&["kubectl-dapr", "sample"]) {
+            fs::write(folder.join(name), format!("a stand-in for {name} of the revision {revision:?}"))?;
+        }
+        let programs =
+            Programs { architecture: Architecture::HOST, folder: folder.into(), sample: folder.join("sample") };
+        let key = Some(folder.join("cosign.key").display().to_string());
+        Publish { dist: Dist { revision, ..first.clone() }, key }.run(|| Ok(vec![programs]))?;
+        images += &fs::read_to_string(first.folder.join("images.txt"))?;
+    }
+    ensure!(images.lines().count() == 2 * CONTROL_PLANE.len(), "{images}");
+    for image in images.lines() {
+        let (name, digest) = image.split_once(&format!(":{VERSION}@")).context("an image has no digest")?;
+        let tags = output(Command::new(&crane).args(["ls", "--full-ref", "--omit-digest-tags", name]))?;
+        let tagged = tags.lines().map(|tag| output(Command::new(&crane).args(["digest", tag])));
+        ensure!(tagged.collect::<Result<String>>()?.contains(digest), "{image} has none of the tags {tags}");
     }
     Ok(())
 }
