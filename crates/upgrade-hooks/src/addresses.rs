@@ -11,7 +11,7 @@ use kube::api::{DeleteParams, Patch, PatchParams};
 use kube::{Api, Client, ResourceExt as _};
 use serde_json::{Value, json};
 
-use super::requests::{MANAGER, PLACEMENT as HEADLESS, deleted};
+use super::requests::{MANAGER, PLACEMENT as HEADLESS, deleted, unless_refused};
 use super::rollout::REVISION;
 
 /// Name of placement's ClusterIP Service.
@@ -36,13 +36,12 @@ impl Addresses {
         }
     }
 
-    /// Makes the name of the headless Service also resolve to the stable address. Returns false if one of the Services
-    /// is missing.
-    pub async fn add_stable(&self) -> Result<bool> {
-        let (Some(headless), Some(stable)) = (self.find(HEADLESS).await?, self.find(STABLE).await?) else {
-            println!("Service {HEADLESS} or {STABLE} does not exist, so sidecars may wait for DNS");
-            return Ok(false);
-        };
+    /// Makes the name of the headless Service also resolve to the stable address.
+    ///
+    /// OpenShift refuses an endpoint with the address of a Service, unless the writer may create
+    /// `endpointslices/restricted`. kube-dns ignores the address, because it reads no EndpointSlices.
+    pub async fn add_stable(&self) -> Result<()> {
+        let (headless, stable) = (self.get(HEADLESS).await?, self.get(STABLE).await?);
         let spec = stable.spec.unwrap_or_default();
         let address = spec.cluster_ip.with_context(|| format!("Service {STABLE} has no address"))?;
         let ports: Vec<_> = spec.ports.iter().flatten().map(|it| json!({ "name": it.name, "port": it.port })).collect();
@@ -58,8 +57,7 @@ impl Addresses {
         });
         self.patch(HEADLESS, json!({ "metadata": { "annotations": { DIVERTED: "true" } } })).await?;
         let answer = self.slices.patch(SLICE, &PatchParams::apply(MANAGER).force(), &Patch::Apply(slice)).await;
-        answer.with_context(|| format!("write EndpointSlice {SLICE}"))?;
-        Ok(true)
+        answer.map(drop).with_context(|| format!("write EndpointSlice {SLICE}"))
     }
 
     /// Restricts the headless Service to the pods of this revision, so that DNS stops returning the others.
@@ -87,10 +85,16 @@ impl Addresses {
         Ok(selector.get(REVISION).is_some_and(|selected| selected != revision))
     }
 
-    /// Undoes all changes, also those of an earlier run.
+    /// Undoes all changes, also those of an earlier run. Only the selectors must be restored, because the stable
+    /// address leads to the same pods as the headless Service.
     pub async fn restore(&self) -> Result<()> {
         self.undo(STABLE, json!({ "selector": { REVISION: null }, "publishNotReadyAddresses": null })).await?;
         self.undo(HEADLESS, json!({ "selector": { REVISION: null } })).await?;
+        unless_refused("an additional address of placement may be left", self.remove_stable()).await.map(drop)
+    }
+
+    /// Undoes [`Self::add_stable`].
+    async fn remove_stable(&self) -> Result<()> {
         let answer = self.slices.delete(SLICE, &DeleteParams::default()).await;
         deleted(answer).with_context(|| format!("delete EndpointSlice {SLICE}"))?;
         if self.find(HEADLESS).await?.is_some_and(|service| service.annotations().contains_key(DIVERTED)) {
@@ -113,6 +117,10 @@ impl Addresses {
         let mut managers = self.patch(name, json!({ "spec": spec })).await?.metadata.managed_fields.unwrap_or_default();
         managers.retain(|entry| entry.manager.as_deref() != Some(MANAGER));
         self.patch(name, json!({ "metadata": { "managedFields": managers } })).await.map(drop)
+    }
+
+    async fn get(&self, name: &str) -> Result<Service> {
+        self.services.get(name).await.with_context(|| format!("read Service {name}"))
     }
 
     async fn find(&self, name: &str) -> Result<Option<Service>> {

@@ -6,6 +6,10 @@
 //! replacing its pods. `finish` *diverts* placement's Services away from the old pods, and replaces these when DNS no
 //! longer returns them. The steps also apply the CRDs and replace the scheduler's pods. Either step can be repeated
 //! after an interruption.
+//!
+//! Holding, diverting and deleting pods only shorten the wait of actors and jobs. So if the cluster refuses one of
+//! these, the step warns and goes on, and Kubernetes replaces the pods as it does without hooks. A step fails only if
+//! it cannot apply the CRDs, undo its own changes, or see the new pods become ready.
 
 #![allow(missing_docs, reason = "only these two commands use this library")]
 
@@ -27,7 +31,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use self::addresses::Addresses;
 pub use self::requests::PLACEMENT;
-use self::requests::{POLL_EVERY, persist, wait_until};
+use self::requests::{POLL_EVERY, persist, unless_refused, wait_until};
 pub use self::rollout::REVISION;
 use self::rollout::{Next, Rollout};
 use self::stateful_set::Set;
@@ -45,6 +49,10 @@ const TIMEOUT: Duration = Duration::from_mins(10);
 const RESTORE_TIMEOUT: Duration = Duration::from_secs(25);
 /// Time that kube-proxy needs to apply a change of a Service.
 const PROXY_DELAY: Duration = Duration::from_secs(3);
+/// Warning for a refused change of placement's addresses.
+const STALE_ADDRESSES: &str = "sidecars may wait up to a minute for placement's new addresses";
+/// Warning for a refused change of a StatefulSet, or a refused deletion of its pod.
+const LEFT_TO_KUBERNETES: &str = "Kubernetes replaces the pods itself, so actors and jobs may wait longer";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Step {
@@ -99,9 +107,13 @@ impl Release {
 
     /// Derives a plan from the StatefulSets in the cluster. For `prepare`, the plan is to hold placement, or the
     /// scheduler if there is no placement. For `finish`, it is to complete whatever an earlier `prepare` has begun.
+    /// Fails if the user may not change the StatefulSet, because `prepare` would then do nothing.
     pub async fn plan(&self, step: Step) -> Result<Plan> {
         let (has_placement, has_scheduler) = (self.placement.exists().await?, self.scheduler.exists().await?);
         ensure!(has_placement || has_scheduler, "there is no StatefulSet {PLACEMENT} or {SCHEDULER}");
+        if step == Step::Prepare {
+            (if has_placement { &self.placement } else { &self.scheduler }).ensure_changeable().await?;
+        }
         let placement = match step {
             _ if !has_placement => Change::Keep,
             Step::Finish if self.placement.is_kept().await? => Change::Remove,
@@ -132,14 +144,17 @@ impl Release {
             definitions::apply(&self.client, folder).await?;
         }
         if plan.scheduler {
-            self.scheduler.hold().await?;
+            unless_refused(LEFT_TO_KUBERNETES, self.scheduler.hold()).await?;
         }
         match plan.placement {
-            Change::Keep => Ok(()),
-            Change::Remove => self.placement.keep().await,
-            Change::Replace if self.placement.exists().await? => self.placement.hold().await,
-            Change::Replace => self.expect_placement().await,
-        }
+            Change::Keep => return Ok(()),
+            Change::Remove => unless_refused(STALE_ADDRESSES, self.placement.keep()).await?,
+            Change::Replace if self.placement.exists().await? => {
+                unless_refused(LEFT_TO_KUBERNETES, self.placement.hold()).await?
+            }
+            Change::Replace => unless_refused(STALE_ADDRESSES, self.expect_placement()).await?,
+        };
+        Ok(())
     }
 
     async fn finish(&self, plan: &Plan) -> Result<()> {
@@ -153,7 +168,7 @@ impl Release {
         if plan.placement == Change::Remove && self.placement.exists().await? {
             // Until a scheduler that serves placement is ready, the name of placement would not resolve, and DNS would
             // cache that negative answer too.
-            self.addresses.add_stable().await?;
+            unless_refused(STALE_ADDRESSES, self.addresses.add_stable()).await?;
         }
         let started = Instant::now();
         self.wait_for_sentry().await?;
@@ -190,7 +205,8 @@ impl Release {
     /// pod has an address, and DNS would cache the negative answer. If scheduler pods serve placement under that name,
     /// takes them out of DNS and waits for the caches, because the upgrade replaces them.
     async fn expect_placement(&self) -> Result<()> {
-        if self.addresses.add_stable().await? && self.scheduler.has_pods_with(SERVES_PLACEMENT).await? {
+        self.addresses.add_stable().await?;
+        if self.scheduler.has_pods_with(SERVES_PLACEMENT).await? {
             self.addresses.take_all_out_of_dns().await?;
             println!("waiting {:?} until DNS no longer gives the pods of the scheduler for placement", self.dns_expiry);
             sleep(self.dns_expiry).await;
@@ -218,8 +234,10 @@ impl Release {
                 Next::Done => break,
                 Next::Wait => self.placement.tell_wait(),
                 Next::One(_) | Next::Rest => {
-                    self.divert(&rollout).await?;
-                    self.placement.replace_together(&rollout).await?;
+                    unless_refused(STALE_ADDRESSES, self.divert(&rollout)).await?;
+                    if !unless_refused(LEFT_TO_KUBERNETES, self.placement.replace_together(&rollout)).await? {
+                        break;
+                    }
                     diverted_to = Some(rollout.revision);
                 }
             }
@@ -229,11 +247,9 @@ impl Release {
     }
 
     /// Takes the outdated pods out of placement's Services, and waits until DNS and kube-proxy have followed. Returns
-    /// early if the pod template changes meanwhile, and does nothing if one of the Services is missing.
+    /// early if the pod template changes meanwhile.
     async fn divert(&self, rollout: &Rollout) -> Result<()> {
-        if !self.addresses.add_stable().await? {
-            return Ok(());
-        }
+        self.addresses.add_stable().await?;
         self.addresses.take_out_of_dns(&rollout.revision).await?;
         println!("waiting {:?} until DNS no longer names the pods of placement", self.dns_expiry);
         let until = Instant::now() + self.dns_expiry.saturating_sub(PROXY_DELAY);
@@ -253,11 +269,17 @@ impl Release {
     async fn replace_scheduler(&self) -> Result<()> {
         while self.scheduler.is_held().await? {
             let rollout = self.scheduler.rollout().await?;
-            match rollout.one_first() {
-                Next::Done => return self.scheduler.release().await,
-                Next::Wait => self.scheduler.tell_wait(),
-                Next::One(pod) => self.scheduler.replace_one(pod).await?,
-                Next::Rest => self.scheduler.replace_together(&rollout).await?,
+            let stays_held = match rollout.one_first() {
+                Next::Done => false,
+                Next::Wait => {
+                    self.scheduler.tell_wait();
+                    true
+                }
+                Next::One(pod) => unless_refused(LEFT_TO_KUBERNETES, self.scheduler.replace_one(pod)).await?,
+                Next::Rest => unless_refused(LEFT_TO_KUBERNETES, self.scheduler.replace_together(&rollout)).await?,
+            };
+            if !stays_held {
+                return self.scheduler.release().await;
             }
             sleep(POLL_EVERY).await;
         }

@@ -1,4 +1,5 @@
-//! Helpers for the upgrade hooks' requests to the Kubernetes API: retries, polling, and deletions that can be repeated.
+//! Helpers for the upgrade hooks' requests to the Kubernetes API: retries, polling, steps that the cluster may refuse,
+//! and deletions that can be repeated.
 
 use std::time::Duration;
 
@@ -33,6 +34,29 @@ pub async fn persist(limit: Duration, work: impl AsyncFn() -> Result<()>) -> Res
     timeout(limit, attempts)
         .await
         .map_err(|_| anyhow!("not done after {limit:?}; look at the pods, and run the command again"))?
+}
+
+/// Runs a step that the upgrade can do without, and returns whether it was done. If the cluster refuses a request of
+/// the step, prints a warning with the `consequence`. Other errors are returned, so that [`persist`] can try again.
+pub async fn unless_refused(consequence: &str, step: impl Future<Output = Result<()>>) -> Result<bool> {
+    match Box::pin(step).await {
+        Err(error) if error.downcast_ref().is_some_and(is_refusal) => {
+            eprintln!("warning: {consequence}: {error}: {}", error.root_cause());
+            Ok(false)
+        }
+        outcome => outcome.map(|()| true),
+    }
+}
+
+/// Whether a working API server has rejected this request in particular, as it does for RBAC, an admission policy, or
+/// an admission webhook that is down. Only its message tells the last from an outage of the API server itself.
+fn is_refusal(error: &kube::Error) -> bool {
+    let kube::Error::Api(status) = error else { return false };
+    match status.code {
+        401 | 429 => false,
+        400..500 => true,
+        _ => status.message.contains("failed calling webhook"),
+    }
 }
 
 pub async fn wait_until(what: &str, holds: impl AsyncFn() -> Result<bool>) -> Result<()> {

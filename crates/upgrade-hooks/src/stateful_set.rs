@@ -12,7 +12,7 @@ use kube::api::{DeleteParams, ListParams, Patch, PatchParams, Preconditions};
 use kube::{Api, Client, ResourceExt as _};
 use serde_json::{Value, json};
 
-use super::requests::{deleted, wait_until};
+use super::requests::{deleted, unless_refused, wait_until};
 use super::rollout::{REVISION, Rollout};
 
 /// Annotation that marks a set as held, and stores its previous update strategy. The chart reads it too.
@@ -41,6 +41,12 @@ impl Set {
 
     pub async fn exists(&self) -> Result<bool> {
         Ok(self.find().await?.is_some())
+    }
+
+    /// Fails if the user may not change the set. It sends an empty patch as a dry run.
+    pub async fn ensure_changeable(&self) -> Result<()> {
+        let answer = self.sets.patch(self.name, &PatchParams::default().dry_run(), &Patch::Merge(json!({}))).await;
+        answer.map(drop).with_context(|| format!("change StatefulSet {}", self.name))
     }
 
     pub async fn is_held(&self) -> Result<bool> {
@@ -111,7 +117,7 @@ impl Set {
         // Delete the pods first, with a short grace period. The garbage collector would give them their full one, which
         // the kubelet does not shorten later.
         for pod in self.list_pods().await? {
-            self.delete_pod(&pod, together()).await?;
+            unless_refused("the pod gets its full grace period", self.delete_pod(&pod, together())).await?;
         }
         let answer = self.sets.delete(self.name, &DeleteParams::background()).await;
         deleted(answer).with_context(|| format!("delete StatefulSet {}", self.name))?;
