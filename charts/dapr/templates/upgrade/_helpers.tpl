@@ -129,12 +129,27 @@ spec:
         configMap: {name: dapr-upgrade}
       {{- end }}
       {{- include "dapr.affinity" (dict "scope" .) | nindent 6 }}
-      {{- include "dapr.scheduling" . | nindent 6 }}
+      {{- $scheduling := include "dapr.scheduling" . | fromYaml }}
+      {{- if and (eq $command "prepare") (include "dapr.addsCriticalClass" .) }}{{ $_ := unset $scheduling "priorityClassName" }}{{ end }}
+      {{- with $scheduling }}
+      {{- toYaml . | nindent 6 }}
+      {{- end }}
 {{- end -}}
 {{- end -}}
 
-{{/* Rights of the hooks to replace the pods of the StatefulSets. */}}
+{{/*
+Returns "true" if this upgrade introduces a critical priority class, otherwise nothing. GKE admits a pod of such a class
+only with the chart's ResourceQuota, which Helm creates after the first hook.
+*/}}
+{{- define "dapr.addsCriticalClass" -}}
+{{- $class := toString .Values.global.priorityClassName -}}
+{{- $running := dig "spec" "template" "spec" "priorityClassName" "" (lookup "apps/v1" "Deployment" .Release.Namespace "dapr-operator") -}}
+{{- if and (hasPrefix "system-" $class) (ne $class $running) }}true{{ end -}}
+{{- end -}}
+
+{{/* dict "root" . "steps" the result of dapr.upgradeSteps: rights of the hooks to replace the pods of the StatefulSets. */}}
 {{- define "dapr.upgradeRules" -}}
+{{- $root := .root -}}
 rules:
 - apiGroups: ["apps"]
   resources: ["statefulsets"]
@@ -152,8 +167,8 @@ rules:
   verbs: ["delete"]
   resourceNames:
   {{- range $name := list "dapr-placement-server" "dapr-scheduler-server" }}
-  {{- $installed := dig $name "spec" "replicas" 0 $.Installed.sets }}
-  {{- range until (max $installed $.V.dapr_placement.replicas $.V.dapr_scheduler.replicas | int) }}
+  {{- $installed := dig $name "spec" "replicas" 0 $root.Installed.sets }}
+  {{- range until (max $installed $root.V.dapr_placement.replicas $root.V.dapr_scheduler.replicas | int) }}
   - {{ $name }}-{{ . }}
   {{- end }}
   {{- end }}
@@ -165,6 +180,16 @@ rules:
   resources: ["endpointslices"]
   verbs: ["create", "patch", "delete"]
   resourceNames: ["dapr-placement-server-upgrade"]
+{{- /*
+OpenShift demands this right for an endpoint with the address of a Service. Helm's user can grant only the rights that
+they have, so it is left out wherever the hooks do not need it.
+*/}}
+{{- if and (has .steps.placement (list "replace" "remove")) ($root.Capabilities.APIVersions.Has "security.openshift.io/v1") }}
+- apiGroups: ["discovery.k8s.io"]
+  resources: ["endpointslices/restricted"]
+  verbs: ["create"]
+  resourceNames: ["dapr-placement-server-upgrade"]
+{{- end }}
 {{- end -}}
 
 {{/* Further rules, with which the second hook makes its Job the owner of its rights. Some API servers ask for `delete`. */}}

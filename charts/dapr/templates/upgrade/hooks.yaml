@@ -29,15 +29,16 @@
 {{- end }}
 
 {{- if $replaces }}
+{{- $rules := include "dapr.upgradeRules" (dict "root" . "steps" $steps) }}
 {{- $role := dict "scope" $scope "kind" "Role" "name" "dapr-upgrade" "account" "dapr-upgrade" }}
-{{- range list (print (include "dapr.roleHead" $role) "\n" (include "dapr.upgradeRules" .)) (include "dapr.binding" $role) }}
+{{- range list (print (include "dapr.roleHead" $role) "\n" $rules) (include "dapr.binding" $role) }}
 {{- $needed = append $needed (dict "events" $before "object" .) }}
 {{- end }}
 {{- /* Helm would delete these rights when it gives up, and the hook could not follow a rollback. They go with its Job. */}}
 {{- $role = dict "scope" $scope "kind" "Role" "name" "dapr-upgrade-finish" "account" "dapr-upgrade-finish" }}
 {{- range list
   (dict "apiVersion" "v1" "kind" "ServiceAccount" "metadata" (merge (dict "name" $role.name) $metadata) | toYaml)
-  (print (include "dapr.roleHead" $role) "\n" (include "dapr.upgradeRules" .) "\n" (include "dapr.handOverRules" .))
+  (print (include "dapr.roleHead" $role) "\n" $rules "\n" (include "dapr.handOverRules" .))
   (include "dapr.binding" $role) }}
 {{- $needed = append $needed (dict "events" (list "post-upgrade") "object" . "stays" true) }}
 {{- end }}

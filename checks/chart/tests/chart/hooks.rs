@@ -16,8 +16,13 @@ fn definitions() -> Vec<Value> {
 }
 
 fn hooks(installed: &Objects, definitions: &[Value], values: &[&str]) -> Objects {
+    let flags: Vec<_> = values.iter().flat_map(|value| ["--set", value]).collect();
+    hooks_with(installed, definitions, &flags)
+}
+
+fn hooks_with(installed: &Objects, definitions: &[Value], flags: &[&str]) -> Objects {
     let cluster = Cluster::with(installed.values().chain(definitions));
-    let mut objects = cluster.render(&["--is-upgrade", "--set", &[&[REGISTRY], values].concat().join(",")]);
+    let mut objects = cluster.render(&[&["--is-upgrade", "--set", REGISTRY], flags].concat());
     objects.retain(|_, object| object["metadata"]["annotations"]["helm.sh/hook"].is_string());
     objects
 }
@@ -63,6 +68,34 @@ fn placement_is_held_if_it_cannot_roll_and_kept_until_the_scheduler_replaces_it(
         let expected: Vec<_> = flags.iter().flat_map(|it| [format!("prepare {it}"), format!("finish {it}")]).collect();
         assert_eq!(commands(&hooks(&installed, &definitions(), values)), expected, "case {number}");
     }
+}
+
+/// Helm's user may lack that right, and could then not grant it.
+#[test]
+fn the_right_for_restricted_endpoints_is_granted_only_on_openshift_and_only_if_placement_changes() {
+    let openshift = "--api-versions=security.openshift.io/v1";
+    let roles = |installed: &str, flags: &[&str]| {
+        let hooks = hooks_with(&render_upstream(installed), &definitions(), flags);
+        let roles = hooks.values().filter(|object| object["kind"] == "Role");
+        roles.map(|role| role.to_string().contains("endpointslices/restricted")).collect::<Vec<_>>()
+    };
+    assert_eq!(roles("default.yaml", &[openshift]), [true, true]);
+    assert_eq!(roles("default.yaml", &[]), [false, false]);
+    assert_eq!(roles("scheduler-placement.yaml", &[openshift, "--set", ON]), [false, false]);
+}
+
+#[test]
+fn only_the_first_hook_does_without_a_critical_priority_class_and_only_if_that_is_new() {
+    let classes = |installed: &str, wanted: &str| {
+        let installed = render(&["--set", &format!("{REGISTRY},global.priorityClassName={installed}")]);
+        let values = ["global.controlPlane.tag=1.19.1", &format!("global.priorityClassName={wanted}")];
+        let hooks = hooks(&installed, &definitions(), &values);
+        let pod = |job| &object(&hooks, "Job", job)["spec"]["template"]["spec"];
+        ["dapr-upgrade-prepare", "dapr-upgrade-finish"].map(|job| pod(job)["priorityClassName"] == wanted)
+    };
+    assert_eq!(classes("", "system-node-critical"), [false, true]);
+    assert_eq!(classes("system-node-critical", "system-node-critical"), [true, true]);
+    assert_eq!(classes("", "high"), [true, true]);
 }
 
 #[test]
