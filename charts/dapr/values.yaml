@@ -375,6 +375,8 @@ dapr_sidecar_injector:
   webhookTimeoutSeconds: 5
   # added: false: the API server calls the injector for every pod, as with upstream's chart.
   webhookOnlyAnnotatedPods: true
+  # added: annotations of the injector's two webhook configurations.
+  webhookAnnotations: {}
   # added: checks the Dapr annotations of a Deployment or another workload when it is
   # applied. warn: the user gets a warning for each problem; deny: workloads whose pods
   # would have no working sidecar are refused as well; none: no check.

@@ -8,6 +8,10 @@ metadata:
   labels:
     app: dapr-sidecar-injector
     {{- include "dapr.labels" . | nindent 4 }}
+  {{- with .Values.webhookAnnotations }}
+  annotations:
+    {{- include "dapr.merged" (list .) | nindent 4 }}
+  {{- end }}
 # The injector writes the caBundle of the first webhook, so add none before it.
 webhooks:
 - name: sidecar-injector.dapr.io
@@ -42,6 +46,10 @@ metadata:
   labels:
     app: dapr-sidecar-injector
     {{- include "dapr.labels" . | nindent 4 }}
+  {{- with .Values.webhookAnnotations }}
+  annotations:
+    {{- include "dapr.merged" (list .) | nindent 4 }}
+  {{- end }}
 # Checks workloads and Dapr's resources, and changes nothing. The injector writes the caBundle of the first webhook
 # here, too.
 webhooks:
