@@ -42,6 +42,7 @@ const FILES: &[&[e2e::suite::needs::Test]] = &[
     injection::compat_injector::TESTS,
     installation::compat_ip_families::TESTS,
     disruptions::compat_long_outages::TESTS,
+    upgrades::compat_managed::TESTS,
     disruptions::compat_members::TESTS,
     installation::compat_memory::TESTS,
     disruptions::compat_nodes::TESTS,

@@ -1,5 +1,6 @@
 //! Upgrades from upstream and from former releases, their hooks, and the ways back.
 
 pub mod compat_hooks;
+pub mod compat_managed;
 pub mod compat_upgrade;
 pub mod compat_way_back;

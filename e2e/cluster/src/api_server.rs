@@ -109,12 +109,13 @@ pub struct ApiServer<'a> {
 }
 
 impl<'a> ApiServer<'a> {
-    /// Starts etcd and the API server, and waits until the API server is ready.
+    /// Starts etcd and the API server, and waits until the API server is ready. It gets `flags` besides its own.
     pub fn start(
         artifacts: &'a ApiArtifacts,
         processes: &'a Processes,
         state: &'a State,
         ports: Ports,
+        flags: &[String],
     ) -> Result<Self> {
         let authority = Authority::generate()?;
         let server = ports.server();
@@ -126,7 +127,7 @@ impl<'a> ApiServer<'a> {
         api.write_keys()?;
         say("starting etcd and the API server");
         processes.start(&api.etcd()?)?;
-        processes.start(&api.api_server())?;
+        processes.start(&api.api_server().args(flags))?;
         processes.wait_ready("kube-apiserver", READY, || api.admin.is_ready())?;
         Ok(api)
     }
@@ -213,6 +214,8 @@ impl<'a> ApiServer<'a> {
         self.program("kube-controller-manager").args([
             format!("--kubeconfig={}", kubeconfig.display()),
             "--leader-elect=false".into(),
+            // Without a port, it can run beside another controller manager.
+            "--secure-port=0".into(),
             "--use-service-account-credentials=true".into(),
             format!("--service-cluster-ip-range={SERVICE_RANGE}"),
             self.pki("service-account-private-key-file", "sa.key"),

@@ -144,7 +144,8 @@ pub async fn hooks_have_cleaned_up(cluster: &Cluster) -> Result<()> {
     wait_for("the hooks have cleaned up", Duration::from_secs(30), async || nothing_is_left(cluster).map(Some)).await
 }
 
-fn nothing_is_left(cluster: &Cluster) -> Result<()> {
+/// Fails if an object of the hooks, or a change of one, exists right now.
+pub fn nothing_is_left(cluster: &Cluster) -> Result<()> {
     let kinds = "jobs,serviceaccounts,configmaps,roles,rolebindings,clusterroles,clusterrolebindings,endpointslices";
     let names = cluster.kubectl(&["get", kinds, "--namespace", SYSTEM, "--output=name"])?;
     let left: Vec<_> = names.lines().filter(|name| name.contains("dapr-") && name.contains("-upgrade")).collect();

@@ -48,7 +48,7 @@ pub fn up(options: &Up, state: &State) -> Result<()> {
 fn start_api_server(artifacts: &ApiArtifacts, helm: &Path, state: &State) -> Result<()> {
     cleanup::start_afresh(state)?;
     let processes = Processes::of(state)?;
-    let api = ApiServer::start(artifacts, &processes, state, Ports::USUAL)?;
+    let api = ApiServer::start(artifacts, &processes, state, Ports::USUAL, &[])?;
     api.start_controller_manager()?;
     api.admin.apply(&backends::application_objects(&Credentials::of(state)?))?;
     let record = ClusterRecord {
