@@ -224,7 +224,7 @@ rules! {
         "give the sidecar a request, or use a metric of the type ContainerResource";
     5010 SHARED_APP_ID Warning "Different apps have the same ID",
         "calls and messages are spread over both", "give each app its own dapr.io/app-id";
-    5011 DEPRECATED_ANNOTATION Info "An annotation is deprecated", "a later sidecar may ignore it", "use its successor";
+    5011 DEPRECATED_ANNOTATION Info "An annotation is deprecated", "a later sidecar may ignore it", "use its successor, with the value that the finding prints";
     5012 NO_SIDECAR Error "A running pod asked for a sidecar and has none",
         "the app cannot reach Dapr", "make sure that the injector runs, then delete the pod";
     5013 UNUSED_ANNOTATION Warning "An annotation needs another one", "it is ignored", "add the other annotation";

@@ -20,7 +20,7 @@ use crate::rule::{
     NO_TOKEN, Rule, SHARED_APP_ID, UNDECLARED_APP_PORT, UNKNOWN_ANNOTATION, UNUSED_ANNOTATION, WRONG_TYPE,
 };
 use crate::severity::Severity;
-use crate::sidecar::annotations::{self as key, Annotation};
+use crate::sidecar::annotations as key;
 use crate::sidecar::app_id::{BadAppId, SidecarAppId};
 use crate::sidecar::checks::{AUTOMOUNT, check_pod};
 use crate::sidecar::defaults::{Defaults, NamespaceDefaults};
@@ -29,13 +29,6 @@ use crate::sidecar::installed::check_by_default;
 use crate::sidecar::options::Options;
 use crate::sidecar::pod::{Container, Pod, SIDECAR_NAME};
 use crate::sidecar::workload::Workload;
-
-/// Deprecated annotations, each with the fix to suggest.
-static DEPRECATED: [(&Annotation, &str); 3] = [
-    (&key::APP_SSL, "replace it with dapr.io/app-protocol: https, or grpcs"),
-    (&key::HTTP_MAX_REQUEST_SIZE, "use dapr.io/max-body-size"),
-    (&key::HTTP_READ_BUFFER_SIZE, "use dapr.io/read-buffer-size"),
-];
 
 /// Checks the annotations and the pod template of a workload or pod. If `namespace` is given, the default annotations
 /// of the Namespace and the token setting of the pod's ServiceAccount are taken into account.
@@ -66,13 +59,6 @@ pub fn alone<'a>(report: &mut Report<'a>, namespace: Option<&Namespace<'a>>) {
     };
     annotations_of_pod(report, &layout, workload, namespace);
     declared_port(report, workload);
-    for (annotation, fix) in DEPRECATED.iter().filter(|(annotation, _)| !annotations[annotation.key].is_null()) {
-        report.add(
-            DEPRECATED_ANNOTATION
-                .at(&annotations[annotation.key], format!("{} is deprecated", annotation.key))
-                .fix(*fix),
-        );
-    }
 }
 
 /// Builds the pod that the workload would create, and runs the injector's checks on it.
@@ -110,11 +96,40 @@ fn annotations_of_pod(
             add_finding(report, workload.template, &found);
         }
     }
+    deprecated(report, workload, &Options::of(&pod));
     // These checks assume a default installation. Skip them for a pod that has its sidecar, because the injector has
     // already applied the real settings.
     if workload.sidecar().is_none() {
         for found in check_by_default(&pod, &Options::of(&pod)) {
             add_installed(report, workload, &found);
+        }
+    }
+}
+
+/// Reports deprecated annotations. Each fix leaves daprd with the settings that it has now: a successor counts bytes
+/// instead of MiB or KiB, and one that is set already has priority.
+fn deprecated(report: &mut Report<'_>, workload: AppWorkload<'_>, options: &Options<'_>) {
+    // daprd takes 0 and negative numbers as they are, in both annotations.
+    let size = |old: Option<i64>, new: Option<&str>, unit| {
+        old.filter(|_| new.is_none()).map(|number| format!("{number}{}", if number > 0 { unit } else { "" }))
+    };
+    let (api, app) = (&options.api, &options.app);
+    let protocol =
+        options.app_protocol().filter(|used| used.ends_with('s') && !used.eq_ignore_ascii_case(app.protocol));
+    for (old, successor, value) in [
+        (&key::APP_SSL, &key::APP_PROTOCOL, protocol.map(String::from)),
+        (&key::HTTP_MAX_REQUEST_SIZE, &key::MAX_BODY_SIZE, size(api.http_max_request_size, api.max_body_size, "Mi")),
+        (
+            &key::HTTP_READ_BUFFER_SIZE,
+            &key::READ_BUFFER_SIZE,
+            size(api.http_read_buffer_size, api.read_buffer_size, "Ki"),
+        ),
+    ] {
+        let at = workload.annotation(old);
+        if !at.is_null() {
+            let set = value.map(|value| format!("remove it, and set {}: \"{value}\"", successor.key));
+            let fix = set.unwrap_or_else(|| "remove it, because it has no effect".into());
+            report.add(DEPRECATED_ANNOTATION.at(at, format!("{} is deprecated", old.key)).fix(fix));
         }
     }
 }
@@ -169,7 +184,7 @@ fn add_finding(report: &mut Report<'_>, template: &Value, found: &PodFinding) {
     let rule = match found.problem {
         _ if found.place == AUTOMOUNT => &NO_TOKEN,
         Problem::Unknown { .. } | Problem::Retired { .. } => &UNKNOWN_ANNOTATION,
-        Problem::Malformed { .. } => &BAD_ANNOTATION,
+        Problem::Malformed { .. } | Problem::TooSmall { .. } => &BAD_ANNOTATION,
         Problem::Missing { .. } => &MISSING_IN_POD,
         Problem::Unused { .. } => &UNUSED_ANNOTATION,
         Problem::Conflict { .. } | Problem::Unlisted { .. } => &CONFLICT,
@@ -190,6 +205,7 @@ fn add(report: &mut Report<'_>, rule: &'static Rule, at: &Value, found: &PodFind
             let (problem, fix) = what.rsplit_once("; ").unwrap_or((what, rule.fix));
             rule.at(at, problem).fix(fix)
         }
+        Problem::TooSmall { meant, .. } => rule.at(at, found.problem.to_string()).nearest(meant.as_deref()),
         other => rule.at(at, other.to_string()),
     };
     let severity = match found.problem {

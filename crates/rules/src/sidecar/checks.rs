@@ -23,6 +23,9 @@ const DEFAULT_INTERVAL_SECONDS: i32 = 5;
 pub const AUTOMOUNT: &str = "spec.automountServiceAccountToken";
 /// Where Kubernetes clients look for the service account token.
 const API_TOKEN_PATH: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
+/// The annotations that limit a size, each with the least number of bytes that can be meant, and with its usual unit.
+static SIZES: [(&Annotation, f64, &str); 3] =
+    [(&key::MAX_BODY_SIZE, 1000.0, "Mi"), (&key::READ_BUFFER_SIZE, 1000.0, "Ki"), (&key::MEMORY_LIMIT, 1e6, "Mi")];
 
 /// Returns the problems in the pod's annotations and spec, up to `MAX_FINDINGS`.
 pub fn check_pod(pod: &Pod, options: &Options<'_>) -> Vec<PodFinding> {
@@ -51,8 +54,16 @@ fn check_annotation(pod: &Pod, key: &str, value: &str) -> Option<PodFinding> {
         let is_forgotten = pod.annotation(switch.key).is_none();
         return is_forgotten.then(|| PodFinding::new(key, Problem::Unused { switch: switch.key }, Effect::Ignored));
     }
-    let (problem, effect) = annotation.value_type.check(value)?;
+    let (problem, effect) = annotation.value_type.check(value).or_else(|| too_small(key, value))?;
     Some(PodFinding::new(key, problem, effect))
+}
+
+/// Reports a size that no sidecar can work with. It is usually a number of MiB or KiB that lacks its unit.
+fn too_small(key: &str, value: &str) -> Option<(Problem, Effect)> {
+    let (_, least, unit) = SIZES.iter().find(|(annotation, ..)| annotation.key == key)?;
+    let bytes = quantity::parse(value).ok().filter(|bytes| *bytes > 0.0 && bytes < least)?;
+    let meant = value.trim_end_matches('m').parse::<u32>().ok().map(|number| format!("{number}{unit}"));
+    Some((Problem::TooSmall { found: quoted(value), bytes: bytes.to_string(), meant }, Effect::Fails))
 }
 
 fn unknown(key: &str) -> PodFinding {
@@ -271,6 +282,10 @@ mod tests {
             (json!({"dapr.io/volume-mounts": "a: /x"}), "\"a: /x\" is not volume:/path: this does not work"),
             (json!({"dapr.io/pluggable-components": "app, comp"}), "there is no container \" comp\""),
             (json!({"dapr.io/sidecar-cpu-request": "1", "dapr.io/sidecar-cpu-limit": "500m"}), "1 is more than 500m"),
+            (json!({"dapr.io/max-body-size": "200"}), "means only 200 bytes (did you mean 200Mi?): this does not work"),
+            (json!({"dapr.io/read-buffer-size": "16"}), "did you mean 16Ki?"),
+            (json!({"dapr.io/sidecar-memory-limit": "512m"}), "means only 0.512 bytes (did you mean 512Mi?)"),
+            (json!({"dapr.io/sidecar-memory-limit": "512Ki"}), "means only 524288 bytes: "),
             (json!({"dapr.io/sidecar-image": ""}), "is not an image"),
             (json!({"dapr.io/unix-domain-socket-path": "/a"}), "container \"app\" mounts another volume there"),
         ] {
@@ -287,6 +302,7 @@ mod tests {
             json!({"dapr.io/app-port": "40000", "dapr.io/grpc-port": "50001", "other/key": "x"}),
             json!({"dapr.io/metrics-port": "3500", "dapr.io/unix-domain-socket-path": "/s"}),
             json!({"dapr.io/enable-debug": "false", "dapr.io/debug-port": "x"}),
+            json!({"dapr.io/max-body-size": "0", "dapr.io/read-buffer-size": "1k", "dapr.io/sidecar-memory-request": "1"}),
             json!({"dapr.io/app-protocol": "", "dapr.io/config": ""}),
         ] {
             assert_eq!(found(&annotations, &json!({})), Vec::<String>::new(), "{annotations}");

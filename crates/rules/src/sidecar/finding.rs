@@ -29,6 +29,15 @@ pub enum Problem {
         found: String,
         wanted: String,
     },
+    /// The value is a valid size, but far too small to be meant.
+    #[error("{found} means only {bytes} bytes{}", did_you_mean(meant.as_deref()))]
+    TooSmall {
+        /// The value, in quotes.
+        found: String,
+        bytes: String,
+        /// The same number in the annotation's usual unit, if the value has no unit or `m`.
+        meant: Option<String>,
+    },
     /// A referenced object does not exist.
     #[error("there is no {what}")]
     Missing { what: String },
@@ -128,7 +137,7 @@ impl Problem {
     /// Value of the metric label `problem`.
     pub fn name(&self) -> &'static str {
         match self {
-            Self::Malformed { .. } => "malformed",
+            Self::Malformed { .. } | Self::TooSmall { .. } => "malformed",
             Self::Missing { .. } => "missing",
             Self::Conflict { .. } => "conflict",
             Self::Unused { .. } => "unused",

@@ -1,8 +1,11 @@
-//! Follows the printed fix of each rule's example to the letter, and expects that no finding is left.
+//! Follows the printed fix of each rule's example to the letter, and expects that no finding is left. A fix that
+//! only replaces an annotation must also leave daprd with the same settings.
 
 use rules::Finding;
 use rules::rule::ALL;
-use serde_json::Value;
+use rules::sidecar::options::Options;
+use rules::sidecar::pod::Pod;
+use serde_json::{Value, json};
 
 use crate::documents;
 use crate::examples::{RIGHT, example, findings_in, without};
@@ -58,7 +61,7 @@ create the Secret "cart-token" with the key "token" | /- = {apiVersion: v1, kind
 add the annotation dapr.io/disable-builtin-k8s-secret-store: "true" | @disable-builtin-k8s-secret-store = "true"
 add dapr.io/sidecar-cpu-request | @sidecar-cpu-request = 1m
 give each app its own dapr.io/app-id | . = other
-replace it with dapr.io/app-protocol: https | . | @app-protocol = https
+remove it, | .
 then delete the pod | /0
 add dapr.io/enable-app-health-check: "true" | @enable-app-health-check = "true"
 or declare the port | /0/spec/template/spec/containers/0/ports/- = {containerPort: 80}
@@ -119,7 +122,55 @@ fn follow(objects: Vec<Value>, finding: &Finding) -> Vec<Value> {
         let pointer = marks.iter().find_map(|(mark, start)| Some(format!("{start}{}", at.strip_prefix(mark)?)));
         set(&mut objects, &pointer.unwrap(), value);
     }
+    if let Some((key, value)) = finding.fix.strip_prefix("remove it, and set ").and_then(|rest| rest.split_once(": ")) {
+        objects[last]["spec"]["template"]["metadata"]["annotations"][key] = serde_json::from_str(value).unwrap();
+    }
     serde_json::from_value(objects).unwrap()
+}
+
+/// The protocol of the app, and the limits for bodies and headers in bytes, as daprd's `cmd/daprd/options` computes them
+/// from the flags of the workload's sidecar.
+fn settings(workload: &Value) -> (Option<&'static str>, [f64; 2]) {
+    let pod: Pod = serde_json::from_value(workload["spec"]["template"].clone()).unwrap();
+    let options = Options::of(&pod);
+    let bytes = |new: Option<&str>, old: Option<i64>, unit: f64| match (
+        new,
+        old.map_or(4.0, |old| old.to_string().parse().unwrap()),
+    ) {
+        (Some(new), _) => literals::quantity::parse(new).unwrap(),
+        (None, old) => old * if old > 0.0 { unit } else { 1.0 },
+    };
+    let api = &options.api;
+    let body = bytes(api.max_body_size, api.http_max_request_size, 1024.0 * 1024.0);
+    (options.app_protocol(), [body, bytes(api.read_buffer_size, api.http_read_buffer_size, 1024.0)])
+}
+
+#[test]
+fn the_fix_of_a_deprecated_annotation_leaves_daprd_with_the_same_settings() {
+    let yaml = without(&example(&rules::rule::DEPRECATED_ANNOTATION), RIGHT);
+    for given in [
+        "app-ssl=true",
+        "app-ssl=true app-protocol=grpc",
+        "app-ssl=true app-protocol=h2c",
+        "app-ssl=true app-protocol=https",
+        "app-ssl=false",
+        "http-max-request-size=200",
+        "http-max-request-size=-1",
+        "http-max-request-size=200 max-body-size=8Mi",
+        "http-read-buffer-size=16",
+        "http-read-buffer-size=0",
+    ] {
+        let mut objects = documents(&yaml);
+        let annotations = &mut objects[0]["spec"]["template"]["metadata"]["annotations"];
+        *annotations = json!({"dapr.io/enabled": "true", "dapr.io/app-id": "cart"});
+        for (key, value) in given.split(' ').filter_map(|pair| pair.split_once('=')) {
+            annotations[format!("dapr.io/{key}")] = value.into();
+        }
+        let found = findings_in(objects.clone(), &yaml).remove(0);
+        let edited = follow(objects.clone(), &found);
+        assert_eq!(settings(&edited[0]), settings(&objects[0]), "{given}: {}", found.fix);
+        assert!(findings_in(edited, &yaml).is_empty(), "{given}: {}", found.fix);
+    }
 }
 
 #[test]
