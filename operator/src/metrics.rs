@@ -1,6 +1,6 @@
 //! The operator's Prometheus metrics. A test guards their names and labels against changes.
 
-mod informers;
+pub(crate) mod informers;
 pub mod root_evictions;
 
 use std::sync::Arc;

@@ -8,9 +8,11 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use identity::{TrustAnchors, covers};
+use informer::ReadCache;
 use informer::list;
 use k8s_openapi::api::core::v1::{ConfigMap, Pod};
 use k8s_openapi::jiff::Timestamp;
+use kube::api::ApiResource;
 use kube::{Api, ResourceExt as _};
 use rules::hazard::{Hazard, Purpose};
 use runtime::CancellationToken;
@@ -29,7 +31,7 @@ use crate::pod_reader::all_pods;
 const TRUST_BUNDLE: &str = "dapr-trust-bundle";
 /// The annotation of the trust bundle's ConfigMap in which sentry publishes when the old CA of a rotation ends.
 const OLD_ROOT_END: &str = "dapr.io/old-root-end";
-/// How often the trust bundle's ConfigMap is read.
+/// How often the trust bundle's ConfigMap is checked for new roots.
 const ROUND: Duration = Duration::from_secs(15);
 /// Longest time between two lists of all pods.
 const LIST_EVERY: Duration = Duration::from_hours(1);
@@ -66,10 +68,12 @@ pub struct OldRoots {
 
 impl OldRoots {
     pub async fn run(self, stop: CancellationToken) {
-        let mut last = None;
+        let (cluster, mut last) = (&self.gate.cluster, None);
+        let (resource, namespace) = (ApiResource::erase::<ConfigMap>(&()), cluster.namespace.as_str());
+        let cache = ReadCache::start(&cluster.client, &[resource], Some(namespace), TRUST_BUNDLE);
         let rounds = async {
             loop {
-                let obstacle = self.round(&mut last).await.err();
+                let obstacle = self.round(&cache, &mut last).await.err();
                 if let Some(error) = &obstacle {
                     self.metrics.show(Some(cause(error)));
                     tracing::warn!(error = %runtime::error_chain(error), "pods that lack the current root are not evicted");
@@ -84,8 +88,8 @@ impl OldRoots {
 
     /// Reads the current roots, and runs a pass if they have changed or the next pass is due. `last` holds the roots of
     /// the previous pass, and the time of the next one.
-    async fn round(&self, last: &mut Option<(Roots, Instant)>) -> Result<(), Obstacle> {
-        let roots = self.roots().await?;
+    async fn round(&self, cache: &ReadCache<Roots>, last: &mut Option<(Roots, Instant)>) -> Result<(), Obstacle> {
+        let roots = cache.get(self.roots()).await?;
         if last.as_ref().is_none_or(|(known, next)| *known != roots || *next <= Instant::now()) {
             let rest = self.pass(&roots).await?;
             *last = Some((roots, Instant::now() + rest));

@@ -1,8 +1,8 @@
 //! Keeps three versions of the trust bundle in agreement: the stored one in the Secret or in files, its public copy in
 //! the ConfigMap, and the one that this replica signs with.
 //!
-//! [`crate::core::bundle::reconcile`] makes all decisions; this module reads, writes and waits. The store is read every few
-//! seconds, so a change needs no restart and closes no connection. Errors never remove the bundle in use.
+//! [`crate::core::bundle::reconcile`] makes all decisions; this module reads, writes and waits. The store is checked every
+//! few seconds, so a change needs no restart and closes no connection. Errors never remove the bundle in use.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -152,6 +152,10 @@ impl BundleReconciler {
                 biased;
                 () = stop.cancelled() => return Ok(()),
                 () = sleep(pause) => {}
+            }
+            if issuer.check_clock().is_err() {
+                // Only a response of the API server can show that the clocks agree again.
+                self.store.invalidate();
             }
             let in_use = issuer.bundle();
             let reconciled = tokio::select! {

@@ -28,7 +28,7 @@ impl Store {
     /// How often the store is read.
     pub fn poll_interval(&self) -> Duration {
         match self {
-            // Polling is cheap: each read is two GET requests.
+            // A read makes requests only after a change, or while the objects cannot be watched.
             Self::Kubernetes(_) => Duration::from_secs(10),
             Self::Files(_) => Duration::from_secs(1),
         }
@@ -38,6 +38,13 @@ impl Store {
         match self {
             Self::Kubernetes(store) => store.read().await,
             Self::Files(store) => store.read().await,
+        }
+    }
+
+    /// Makes the next read ask the API server, even if no watch has reported a change.
+    pub fn invalidate(&self) {
+        if let Self::Kubernetes(store) = self {
+            store.invalidate();
         }
     }
 

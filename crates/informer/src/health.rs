@@ -30,6 +30,8 @@ pub struct Health {
     pub state: State,
     /// Whether the caller has received a complete list at least once, or was told that the resource does not exist.
     pub is_synced: bool,
+    /// Whether a watch is open at this moment, so that a change would be reported at once.
+    pub has_open_watch: bool,
     /// When the API server last confirmed that the known objects are current; at first, when the informer was created.
     pub alive_at: Instant,
     /// Whether the last failure was a missing permission or an unsupported verb. It is kept after the informer has
@@ -42,7 +44,14 @@ pub struct Health {
 impl Health {
     pub(crate) fn new() -> Self {
         let alive_at = Instant::now();
-        Self { state: State::Starting, is_synced: false, alive_at, is_forbidden: false, last_error: None }
+        Self {
+            state: State::Starting,
+            is_synced: false,
+            has_open_watch: false,
+            alive_at,
+            is_forbidden: false,
+            last_error: None,
+        }
     }
 
     /// Time since the API server last confirmed that the known objects are current. A quiet watch does so about

@@ -54,6 +54,8 @@ pub struct Informer {
     collection: Collection,
     counts: Arc<Counts>,
     health: watch::Sender<Health>,
+    /// Whether the caller works without this informer, so that its failures are no reason for a warning.
+    is_optional: bool,
 }
 
 impl fmt::Debug for Informer {
@@ -65,7 +67,18 @@ impl fmt::Debug for Informer {
 impl Informer {
     /// `client` should not retry by itself, because the informer does.
     pub fn new(client: Client, collection: Collection) -> Self {
-        Self { client, collection, counts: Arc::default(), health: watch::Sender::new(Health::new()) }
+        Self {
+            client,
+            collection,
+            counts: Arc::default(),
+            health: watch::Sender::new(Health::new()),
+            is_optional: false,
+        }
+    }
+
+    /// Logs failures only at the level debug, because the caller has another way to read the objects.
+    pub(crate) fn optional(self) -> Self {
+        Self { is_optional: true, ..self }
     }
 
     /// Adds requests and failures to shared counters.
@@ -214,6 +227,7 @@ impl<T: Send, M: FnMut(&Object<'_>) -> Option<T> + Send, E: FnMut(Event<T>) + Se
             Err(_elapsed) => return Outcome::WatchRefused(Failure::no_answer_within(ANSWER_TIMEOUT)),
         };
         self.mark_alive();
+        self.informer.health.send_modify(|health| health.has_open_watch = true);
         let (mut events, mut progress) = (pin!(events), Progress::Nothing);
         // This timer delays nothing. It only signals that the watch has lasted long enough to count as working.
         let mut steady = pin!(sleep(STEADY_AFTER));
@@ -250,6 +264,7 @@ impl<T: Send, M: FnMut(&Object<'_>) -> Option<T> + Send, E: FnMut(Event<T>) + Se
             }
             self.mark_alive();
         };
+        self.informer.health.send_modify(|health| health.has_open_watch = false);
         Outcome::WatchEnded(progress, failure)
     }
 
@@ -323,6 +338,7 @@ impl<T: Send, M: FnMut(&Object<'_>) -> Option<T> + Send, E: FnMut(Event<T>) + Se
         let error = self.informer.health.borrow().last_error.clone().unwrap_or_default();
         let collection = self.name();
         match state {
+            _ if self.informer.is_optional => {}
             State::Failing => {
                 tracing::warn!(
                     %collection, error = &*error,

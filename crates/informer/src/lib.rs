@@ -3,7 +3,7 @@
 //!
 //! An [`Informer`] requests lists and watches of a [`Collection`] and passes each [`Event`] to the caller. It keeps no
 //! cache. The pure module `schedule` decides about the next request and the pause before it. [`Health`] can be read at
-//! any time.
+//! any time. A [`ReadCache`] uses informers to save repeated reads of named objects.
 //!
 //! This replaces the `watcher` of kube-runtime, which
 //!
@@ -37,6 +37,7 @@ mod failure;
 mod health;
 mod informer;
 mod listing;
+mod read_cache;
 mod schedule;
 
 pub use collection::{Collection, Key, Object};
@@ -44,3 +45,4 @@ pub use failure::is_missing;
 pub use health::{Counts, Health, State};
 pub use informer::{Event, Informer};
 pub use listing::{ListError, list};
+pub use read_cache::ReadCache;

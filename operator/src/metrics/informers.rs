@@ -36,6 +36,11 @@ impl Informers {
         informer.counted_in(Arc::clone(counts))
     }
 
+    /// The number of lists and watches that the informers of `kind` have started.
+    pub fn requests(&self, kind: &str) -> u64 {
+        self.0.lock().get(kind).map_or(0, |KindInformers { counts, .. }| counts.lists() + counts.watches())
+    }
+
     fn encode_counts(&self, encoder: &mut DescriptorEncoder<'_>) -> std::fmt::Result {
         let counters: [(&str, &str, Count); 3] = [
             ("dapr_operator_lists", "Lists requested from the API server", Counts::lists),

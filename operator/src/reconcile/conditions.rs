@@ -29,6 +29,7 @@ use crate::core::reporting::problem_events::{News, ProblemEvents};
 use crate::core::reporting::review::{Name, review};
 use crate::core::reporting::status_queue::{StatusQueue, Write};
 use crate::dynamic_resource::{dynamic_api, reference_to, resource_of};
+use crate::metrics::informers::Informers;
 use crate::raw_object::RawObject;
 use crate::resource_store::ResourceStore;
 
@@ -40,7 +41,7 @@ const IDLE: Duration = Duration::from_millis(250);
 const AT_ONCE: usize = 16;
 /// Timeout of one call to the API server.
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
-/// How often API discovery is asked which kinds have a status subresource.
+/// Shortest time between two questions to API discovery about which kinds have a status subresource.
 const DISCOVER_EVERY: Duration = Duration::from_secs(30);
 /// The next review of a namespace waits at least this many times the duration of its last one. That limits a
 /// namespace's reviews to about 5% of the time.
@@ -53,6 +54,9 @@ pub struct Conditions {
     events: Events,
     mode: StatusMode,
     rollout: Rollout,
+    informers: Informers,
+    /// The number of requests that the informers of Dapr's kinds had made before the last successful discovery.
+    discovered_after: Option<u64>,
     /// The kinds whose CRD has a status subresource.
     kinds: BTreeSet<ApiKind>,
     queue: StatusQueue,
@@ -79,6 +83,7 @@ impl Conditions {
         store: Arc<ResourceStore>,
         events: Events,
         mode: StatusMode,
+        informers: Informers,
     ) -> Self {
         Self {
             rollout: Rollout::new(client.clone(), namespace),
@@ -86,6 +91,8 @@ impl Conditions {
             store,
             events,
             mode,
+            informers,
+            discovered_after: None,
             kinds: BTreeSet::new(),
             queue: StatusQueue::default(),
             reported: ProblemEvents::default(),
@@ -114,10 +121,18 @@ impl Conditions {
 
     /// Asks API discovery which kinds have a status subresource, and schedules a review of all namespaces if that has
     /// changed. If discovery fails, the previous result stays.
+    ///
+    /// Discovery cannot be watched, but a change of a CRD ends all watches of its kind. So discovery is asked again only
+    /// after one of these watches has been reopened, which also happens every five minutes.
     async fn discover(&mut self) {
+        let requests = ApiKind::ALL.into_iter().map(|kind| self.informers.requests(kind.name())).sum();
+        if self.discovered_after.replace(requests) == Some(requests) {
+            return;
+        }
         let before = self.kinds.clone();
         for api_version in BTreeSet::from(ApiKind::ALL.map(ApiKind::api_version)) {
             let Ok(Ok(list)) = timeout(CALL_TIMEOUT, self.client.list_api_group_resources(api_version)).await else {
+                self.discovered_after = None;
                 continue;
             };
             let with_status: Vec<_> = list.resources.iter().filter_map(|it| it.name.strip_suffix("/status")).collect();

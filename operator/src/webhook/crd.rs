@@ -1,7 +1,7 @@
 //! Keeps the namespace and the CA bundle of the conversion webhook in the Subscription CRD up to date.
 //!
-//! The CRD is checked whenever the trust anchors change, and normally every 1.5 s. `helm upgrade` and other tools
-//! overwrite it, and until it is repaired, Subscriptions cannot be converted between their API versions.
+//! The CRD is checked whenever the trust anchors change, and normally every 1.5 s, which needs a request only if a watch
+//! has reported a change or cannot be opened. `helm upgrade` and other tools overwrite it, and until it is repaired, Subscriptions cannot be converted between their API versions.
 //! [`crate::core::conversion::crd_claim`] decides whether to write. A CRD that is missing or cannot be changed is
 //! reported once, and checked again with backoff. It does not keep the operator from becoming ready.
 
@@ -9,10 +9,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use identity::{AnchorsRx, Namespace, TrustAnchors, covers};
+use informer::ReadCache;
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::ObjectReference;
+use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::Client;
-use kube::api::{GetParams, Patch, PatchParams, Request};
+use kube::api::{ApiResource, GetParams, Patch, PatchParams, Request};
 use runtime::events::{Report, Severity};
 use runtime::health::Target;
 use runtime::{Backoff, BoxError, CancellationToken};
@@ -25,8 +27,7 @@ use crate::core::conversion::crd_claim::{Bundle, Claim, Found, State, Verdict};
 
 const CRD: &str = "subscriptions.dapr.io";
 const CRDS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
-/// Interval between checks, unless [`BACKOFF`] applies. After an overwrite, conversions may fail for this long. Each
-/// check fetches the CRD, which has 20 KiB.
+/// Interval between checks, unless [`BACKOFF`] applies. After an overwrite, conversions may fail for this long.
 const CHECK_EVERY: Duration = Duration::from_millis(1500);
 /// Backoff between checks while the CRD is missing, has no webhook, or cannot be read or changed.
 const BACKOFF: Backoff = Backoff { first: Duration::from_secs(2), longest: Duration::from_mins(1) };
@@ -70,6 +71,7 @@ type OnContest = Box<dyn Fn(&Contest) + Send + Sync>;
 
 pub struct Patcher {
     client: Client,
+    crd: ReadCache<Crd>,
     namespace: Namespace,
     anchors: AnchorsRx,
     metrics: WebhookMetrics,
@@ -78,36 +80,36 @@ pub struct Patcher {
 }
 
 /// The part of the CRD that is checked. All fields are optional, so that an unexpected CRD can be decoded and reported.
-#[derive(Deserialize)]
+#[derive(Clone, Deserialize)]
 struct Crd {
     #[serde(default)]
     spec: Spec,
 }
 
-#[derive(Default, Deserialize)]
+#[derive(Clone, Default, Deserialize)]
 struct Spec {
     conversion: Option<Conversion>,
 }
 
-#[derive(Deserialize)]
+#[derive(Clone, Deserialize)]
 struct Conversion {
     webhook: Option<Webhook>,
 }
 
-#[derive(Deserialize)]
+#[derive(Clone, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Webhook {
     client_config: Option<ClientConfig>,
 }
 
-#[derive(Deserialize)]
+#[derive(Clone, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct ClientConfig {
     service: Option<Service>,
     ca_bundle: Option<ByteString>,
 }
 
-#[derive(Deserialize)]
+#[derive(Clone, Deserialize)]
 struct Service {
     #[serde(default)]
     namespace: String,
@@ -123,7 +125,8 @@ struct CheckResult {
 impl Patcher {
     pub fn new(client: Client, namespace: Namespace, anchors: AnchorsRx, metrics: WebhookMetrics) -> Self {
         let claim = Claim::new(namespace.as_str());
-        Self { client, namespace, anchors, metrics, claim, on_contest: Box::new(|_| {}) }
+        let crd = ReadCache::start(&client, &[ApiResource::erase::<CustomResourceDefinition>(&())], None, CRD);
+        Self { client, crd, namespace, anchors, metrics, claim, on_contest: Box::new(|_| {}) }
     }
 
     /// `report` is called whenever the CRD is left to another control plane.
@@ -225,7 +228,7 @@ impl Patcher {
     }
 
     async fn check(&mut self, anchors: &TrustAnchors, anchors_changed: bool) -> CheckResult {
-        let crd = match self.get().await {
+        let crd = match self.crd.get(self.get()).await {
             Ok(crd) => crd,
             Err(failed) => return failed,
         };
@@ -269,7 +272,9 @@ impl Patcher {
         let patch = serde_json::from_value(patch).expect("these are two operations of RFC 6902");
         let request = Request::new(CRDS).patch(CRD, &PatchParams::default(), &Patch::Json::<()>(patch));
         let request = request.map_err(kube::Error::BuildRequest).map_err(|error| failed(&error))?;
-        let _patched: Crd = self.call(request).await?;
+        let patched = self.call(request).await;
+        self.crd.invalidate();
+        patched?;
         self.metrics.crd_writes.inc();
         self.claim.written();
         tracing::info!(crd = CRD, "Successfully patched webhook in CRD");

@@ -7,9 +7,10 @@
 use std::time::Duration;
 
 use identity::{AnchorsRx, Namespace, covers};
+use informer::ReadCache;
 use k8s_openapi::ByteString;
 use k8s_openapi::api::admissionregistration::v1::{ValidatingWebhookConfiguration, WebhookClientConfig};
-use kube::api::{Patch, PatchParams};
+use kube::api::{ApiResource, Patch, PatchParams};
 use kube::{Api, Client};
 use runtime::{BoxError, CancellationToken};
 use serde_json::json;
@@ -38,9 +39,11 @@ pub struct Registration {
 impl Registration {
     pub async fn run(self, stop: CancellationToken) -> Result<(), BoxError> {
         let checks = async {
+            let resource = ApiResource::erase::<ValidatingWebhookConfiguration>(&());
+            let cache = ReadCache::start(&self.client, &[resource], None, NAME);
             let mut is_logged = false;
             loop {
-                let checked = timeout(CHECK_TIMEOUT, self.check()).await;
+                let checked = timeout(CHECK_TIMEOUT, self.check(&cache)).await;
                 let error = checked.as_ref().ok().and_then(|checked| checked.as_ref().err());
                 let is_absent = matches!(error, Some(kube::Error::Api(status)) if matches!(status.code, 403 | 404));
                 if let Some(error) = error.filter(|_| !is_absent && !is_logged) {
@@ -57,10 +60,10 @@ impl Registration {
     }
 
     /// Reads the configuration, and publishes its token. The leader also patches it if it is out of date. Returns
-    /// whether it was already up to date.
-    async fn check(&self) -> kube::Result<bool> {
+    /// whether it was already up to date, or does not exist.
+    async fn check(&self, cache: &ReadCache<Option<ValidatingWebhookConfiguration>>) -> kube::Result<bool> {
         let api = Api::<ValidatingWebhookConfiguration>::all(self.client.clone());
-        let found = api.get(NAME).await?;
+        let Some(found) = cache.get(api.get_opt(NAME)).await? else { return Ok(true) };
         let own = |topic: Topic| {
             let hook = found.webhooks.iter().flatten().find(|hook| hook.name == webhook(topic))?;
             let service = hook.client_config.service.as_ref()?;
@@ -85,7 +88,9 @@ impl Registration {
             });
             let metadata = json!({ "resourceVersion": found.metadata.resource_version });
             let patch = json!({ "metadata": metadata, "webhooks": hooks.collect::<Vec<_>>() });
-            api.patch(NAME, &PatchParams::default(), &Patch::Strategic(patch)).await?;
+            let patched = api.patch(NAME, &PatchParams::default(), &Patch::Strategic(patch)).await;
+            cache.invalidate();
+            patched?;
             self.token.send_replace(Some(token));
         }
         Ok(is_complete)

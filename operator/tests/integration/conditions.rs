@@ -14,7 +14,7 @@ use operator::resource_store::ResourceStore;
 use operator::resource_store::sizes::Sizes;
 use operator::watches::Watches;
 use serde_json::{Value, json};
-use testkit::api_server::Fault;
+use testkit::api_server::{Fault, Verb};
 use testkit::log::LogLines;
 use tokio::time::sleep;
 
@@ -38,8 +38,14 @@ impl Rig {
             let (store, reports) = ResourceStore::new(metrics.clone());
             found = Some(Arc::clone(&store));
             let watches = Watches::new(client.clone(), None, Arc::clone(&store), metrics.clone());
-            let conditions =
-                Conditions::new(client, &Namespace::parse("dapr-system").unwrap(), store, events.clone(), mode);
+            let conditions = Conditions::new(
+                client,
+                &Namespace::parse("dapr-system").unwrap(),
+                store,
+                events.clone(),
+                mode,
+                metrics.informers().clone(),
+            );
             async move {
                 let _ended = tokio::join!(
                     join_all(ApiKind::ALL.map(|kind| watches.clone().watch_kind(kind, stop.clone()))),
@@ -165,6 +171,23 @@ async fn without_a_status_in_the_crd_or_the_right_to_write_it_there_are_only_eve
         assert_eq!((rig.cluster.events().len(), rig.cluster.writes().len(), logged.count()), (3, tries, tries));
         rig.running.end().await;
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_status_that_is_added_to_the_crd_is_written_soon_although_discovery_is_asked_seldom() {
+    let cluster = Cluster::new();
+    cluster.remove("components/status");
+    let rig = Rig::on(cluster);
+    rig.apply(COMPONENT, "a", component("state.reddis", &[]));
+    sleep(Duration::from_mins(10)).await;
+    let asked = rig.cluster.asked().into_iter().filter(|asked| asked.verb == Verb::Discover).count();
+    assert!(asked <= 10 && rig.cluster.writes().is_empty(), "{asked} requests in ten minutes");
+    rig.cluster.serve("/apis/dapr.io/v1alpha1", "components/status");
+    // The API server does this when a CRD changes.
+    rig.cluster.end_watches();
+    sleep(Duration::from_secs(35)).await;
+    assert_eq!(rig.cluster.writes().len(), 1);
+    rig.running.end().await;
 }
 
 #[tokio::test(start_paused = true)]

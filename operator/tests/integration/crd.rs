@@ -105,6 +105,21 @@ async fn a_crd_that_was_just_applied_is_pointed_here_and_then_left_alone() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_crd_is_polled_only_without_the_right_to_watch_it() {
+    let pem = TestCa::new().root_pem();
+    // A check may fall between two watches.
+    for (forbidden, expected) in [(None, 1..15), (Some(Verb::List), 2400..2402)] {
+        let run = start(Some(&crd(OURS, &pem)), &pem);
+        run.server.fail(move |asked| (Some(asked.verb) == forbidden).then_some(Fault::Status(403)));
+        run.after(Duration::from_hours(1)).await;
+        let gets = run.server.count(Verb::Get, NAME);
+        assert!(expected.contains(&gets), "{gets} requests in an hour");
+        run.server.put(CRDS, "", NAME, &crd("replaceme", ""));
+        assert_eq!(run.after(Duration::from_secs(2)).await.len(), 1);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_crd_that_cannot_be_pointed_here_keeps_nobody_from_being_ready_and_is_looked_for_again() {
     let pem = TestCa::new().root_pem();
     let none = json!({ "spec": { "conversion": { "strategy": "None" } } });
@@ -123,7 +138,9 @@ async fn a_crd_that_cannot_be_pointed_here_keeps_nobody_from_being_ready_and_is_
         assert!(run.health.is_ready() && run.is_in_state(state), "{state} {object:?}");
         run.after(Duration::from_hours(1)).await;
         let gets = run.server.count(Verb::Get, NAME);
-        assert!((50..80).contains(&gets), "{gets} looks in an hour");
+        // An object that can be read is watched instead.
+        let expected = if state == "no_webhook" { 1..15 } else { 50..80 };
+        assert!(expected.contains(&gets), "{gets} looks in an hour");
         run.server.put(CRDS, "", NAME, &crd("replaceme", ""));
         run.server.heal();
         assert_eq!(run.after(Duration::from_secs(61)).await.len(), 1);

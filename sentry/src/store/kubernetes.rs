@@ -2,12 +2,14 @@
 //! must exist; sentry never creates or deletes them. Other keys are kept.
 
 use std::future::Future;
+use std::sync::Arc;
 use std::time::Duration;
 
+use informer::ReadCache;
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::{ConfigMap, Pod, Secret};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ManagedFieldsEntry, ObjectMeta};
-use kube::api::{ListParams, PostParams};
+use kube::api::{ApiResource, ListParams, PostParams};
 use kube::{Api, Client, ResourceExt as _};
 use tokio::time::timeout;
 
@@ -45,6 +47,8 @@ pub struct KubeStore {
     secrets: Api<Secret>,
     config_maps: Api<ConfigMap>,
     pods: Api<Pod>,
+    /// One cache for both objects, because the ConfigMap must not be repaired from an older version of the Secret.
+    cache: Arc<ReadCache<(Secret, ConfigMap)>>,
     names: ItemNames,
 }
 
@@ -55,9 +59,11 @@ impl std::fmt::Debug for KubeStore {
 }
 
 impl KubeStore {
-    /// Creates a store in `namespace`. `names` are the data keys in the Secret and the ConfigMap.
+    /// Creates a store in `namespace`, and starts to watch its objects. `names` are the data keys in the Secret and the ConfigMap.
     pub fn new(client: &Client, namespace: &str, names: ItemNames) -> Self {
+        let resources = [ApiResource::erase::<Secret>(&()), ApiResource::erase::<ConfigMap>(&())];
         Self {
+            cache: ReadCache::start(client, &resources, Some(namespace), TRUST_BUNDLE).into(),
             secrets: Api::namespaced(client.clone(), namespace),
             config_maps: Api::namespaced(client.clone(), namespace),
             pods: Api::namespaced(client.clone(), namespace),
@@ -65,11 +71,20 @@ impl KubeStore {
         }
     }
 
-    pub(super) async fn read(&self) -> Result<Read, StoreError> {
+    /// Makes the next read ask the API server for both objects.
+    pub(super) fn invalidate(&self) {
+        self.cache.invalidate();
+    }
+
+    async fn get_both(&self) -> Result<(Secret, ConfigMap), StoreError> {
         let secret =
             with_time_limit(self.secrets.get(TRUST_BUNDLE)).await.map_err(|error| failed("get", "secret", error))?;
         let config_map = with_time_limit(self.config_maps.get(TRUST_BUNDLE));
-        let config_map = config_map.await.map_err(|error| failed("get", "configmap", error))?;
+        Ok((secret, config_map.await.map_err(|error| failed("get", "configmap", error))?))
+    }
+
+    pub(super) async fn read(&self) -> Result<Read, StoreError> {
+        let (secret, config_map) = self.cache.get(self.get_both()).await?;
         let data = secret.data.as_ref();
         let value = |name: &str| data.and_then(|data| data.get(name)).map_or_else(Vec::new, |value| value.0.clone());
         let annotations = secret.metadata.annotations.as_ref();
@@ -156,10 +171,9 @@ impl KubeStore {
             }
         }
         // The request contains the resource version, so it fails if the Secret has changed.
-        with_time_limit(self.secrets.replace(TRUST_BUNDLE, &as_field_manager(), &secret))
-            .await
-            .map(|_| ())
-            .map_err(|error| failed("update", "secret", error))
+        let written = with_time_limit(self.secrets.replace(TRUST_BUNDLE, &as_field_manager(), &secret)).await;
+        self.invalidate();
+        written.map(drop).map_err(|error| failed("update", "secret", error))
     }
 
     pub(super) async fn write_copy(&self, copy: &PublicCopy, objects: Objects) -> Result<(), StoreError> {
@@ -176,10 +190,9 @@ impl KubeStore {
                 data.insert(name.clone(), String::from_utf8_lossy(value).into_owned());
             }
         }
-        with_time_limit(self.config_maps.replace(TRUST_BUNDLE, &as_field_manager(), &config_map))
-            .await
-            .map(|_| ())
-            .map_err(|error| failed("update", "configmap", error))
+        let written = with_time_limit(self.config_maps.replace(TRUST_BUNDLE, &as_field_manager(), &config_map)).await;
+        self.invalidate();
+        written.map(drop).map_err(|error| failed("update", "configmap", error))
     }
 }
 

@@ -399,8 +399,29 @@ async fn a_failure_right_after_a_repair_is_retried_only_after_a_pause() {
 }
 
 #[tokio::test]
-async fn an_emptied_secret_is_restored_by_a_running_replica() {
+async fn an_unchanged_bundle_is_confirmed_without_a_request() {
     let api = Api::start().await;
+    let sentry = api.sentry().ready().await;
+    let gets = || api.world.objects.count(Verb::Get, "dapr-trust-bundle");
+    let age = async || sentry.metric("dapr_sentry_bundle_age_seconds").await.unwrap();
+    let mut counts = Vec::new();
+    // The first check may still read what this replica has written at its start.
+    for _ in 0..2 {
+        testkit::wait_until("a check is due", PATIENCE, || async { (age().await >= 5.0).then_some(()) }).await;
+        testkit::wait_until("it is made", PATIENCE, || async { (age().await < 5.0).then_some(()) }).await;
+        counts.push(gets());
+    }
+    assert_eq!(counts[0], counts[1]);
+}
+
+#[tokio::test]
+async fn an_emptied_secret_is_restored_by_a_running_replica_also_with_upstreams_rights() {
+    let (watching, polling) = (Api::start().await, Api::start().await);
+    polling.world.objects.fail(|asked| asked.path.ends_with("/secrets").then_some(Fault::Status(403)));
+    tokio::join!(restores_an_emptied_secret(&watching), restores_an_emptied_secret(&polling));
+}
+
+async fn restores_an_emptied_secret(api: &Api) {
     let _sentry = api.sentry().ready().await;
     let ca = api.value("secrets", "ca.crt");
     api.edit("secrets", |object| object["data"] = json!({"other": "a2VwdA=="}));

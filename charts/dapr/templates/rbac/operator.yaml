@@ -15,15 +15,13 @@ rules:
 # The operator writes the address and the CA bundle of the conversion webhook.
 - apiGroups: ["apiextensions.k8s.io"]
   resources: ["customresourcedefinitions"]
-  verbs: ["get", "patch"]
+  verbs: ["get", "list", "watch", "patch"]
   resourceNames: ["subscriptions.dapr.io"]
-{{- if include "dapr.operatorAdvises" $.V }}
-# It writes the paths and the CA bundle of its validating webhooks, too.
+# It watches whether it has validating webhooks, and then writes their paths and their CA bundle too.
 - apiGroups: ["admissionregistration.k8s.io"]
   resources: ["validatingwebhookconfigurations"]
-  verbs: ["get", "patch"]
+  verbs: ["get", "list", "watch"{{ if include "dapr.operatorAdvises" $.V }}, "patch"{{ end }}]
   resourceNames: ["dapr-operator"]
-{{- end }}
 {{- if $evicts }}
 # The operator evicts only pods that the injector's webhook selects. Others would come back without a sidecar.
 {{- if $roots }}
@@ -62,7 +60,7 @@ rules:
 # Before it evicts a pod that lacks the current root, it reads when the old one ends.
 - apiGroups: [""]
   resources: ["configmaps"]
-  verbs: ["get"]
+  verbs: ["get", "list", "watch"]
   resourceNames: ["dapr-trust-bundle"]
 {{- end }}
 {{- if $namespaced }}

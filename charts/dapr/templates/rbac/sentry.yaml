@@ -17,11 +17,11 @@ rules:
 rules:
 - apiGroups: [""]
   resources: ["secrets"]
-  verbs: ["get", "update"]
+  verbs: ["get", "list", "watch", "update"]
   resourceNames: ["dapr-trust-bundle"]
 - apiGroups: [""]
   resources: ["configmaps"]
-  verbs: ["get", "update"]
+  verbs: ["get", "list", "watch", "update"]
   resourceNames: ["dapr-trust-bundle"]
 # Sentry reports problems with the trust bundle as Events on its Secret.
 - apiGroups: [""]

@@ -3,4 +3,5 @@
 
 mod api_server_failures;
 mod random_failures;
+mod read_cache;
 mod rig;

@@ -1,4 +1,4 @@
-//! An API server on a port, for sentry processes. It answers only requests that upstream's RBAC rules allow sentry.
+//! An API server on a port, for sentry processes. It answers only requests that the chart's RBAC rules allow sentry.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
@@ -53,7 +53,7 @@ impl Api {
         world.objects.serve("/apis/dapr.io/v1alpha1", "configurations");
         let router = Router::new()
             .route("/api/v1/namespaces/{ns}/{plural}/{name}", get(pass_on).put(pass_on))
-            .route("/api/v1/namespaces/{ns}/pods", get(pass_on))
+            .route("/api/v1/namespaces/{ns}/{plural}", get(pass_on))
             .route("/api/v1/namespaces/{ns}/events", post(pass_on))
             .route("/api/v1/pods", get(pass_on))
             .route("/apis/dapr.io/v1alpha1/configurations", get(pass_on))
