@@ -56,6 +56,11 @@ pub fn frame(order: &Order, replication_factor: i64) -> Bytes {
         Order::Lock(_) => ("lock", None),
         Order::Unlock(_) => ("unlock", None),
         Order::Types(table) => ("update", Some(without_hosts(tables(table, replication_factor)))),
+        Order::NewTypes { version, table, types } => {
+            let mut tables = PlacementTables { version: version.to_string(), ..tables(table, replication_factor) };
+            tables.entries.extend(types.iter().map(|name| (name.to_string(), PlacementTable::default())));
+            ("update", Some(tables))
+        }
         Order::Update(table) => ("update", Some(tables(table, replication_factor))),
     };
     framed(&PlacementOrder { tables, operation: operation.to_owned(), version: order.version() })
@@ -139,6 +144,17 @@ mod tests {
         assert_eq!((tables.version.as_str(), tables.replication_factor), ("7", 100));
         assert_eq!(tables.entries.keys().collect::<Vec<_>>(), ["x", "y"]);
         assert!(tables.entries.values().all(|hosts| hosts.load_map.is_empty()));
+    }
+
+    #[test]
+    fn new_types_are_added_without_hosts_to_the_last_table_under_the_version_of_the_round() {
+        let table = Arc::new(Table { version: 7, hosts: BTreeMap::from([(Arc::from("h1:1"), entry("a", &["x"]))]) });
+        let order = frame(&Order::NewTypes { version: 8, table, types: ["y".into()].into() }, 100);
+        let order = PlacementOrder::decode(&order[5..]).unwrap();
+        let tables = order.tables.unwrap();
+        assert_eq!((order.operation.as_str(), order.version, tables.version.as_str()), ("update", 8, "8"));
+        let hosts: Vec<_> = tables.entries.iter().map(|(name, hosts)| (name.as_str(), hosts.load_map.len())).collect();
+        assert_eq!(hosts, [("x", 1), ("y", 0)]);
     }
 
     #[test]

@@ -12,6 +12,7 @@ mod metric_names;
 mod metrics_and_health;
 mod mtls;
 mod namespace_bounds;
+mod new_types;
 mod processes;
 mod replicas;
 mod streams;

@@ -54,7 +54,7 @@ impl Timer {
                 self.runs_since = Some(now);
                 (Operation::Lock, self.version.replace(*version) == Some(*version))
             }
-            Order::Types(_) | Order::Update(_) => {
+            Order::Types(_) | Order::NewTypes { .. } | Order::Update(_) => {
                 self.runs_since = None;
                 (Operation::Update, self.update.replace(order.clone()).as_ref() == Some(order))
             }

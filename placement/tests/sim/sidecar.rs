@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use actor_placement::core::{Host, Operation, Order, Protocol, SidecarVersion, StreamId, Table};
+use actor_placement::core::{Host, Operation, Order, OrderKind, Protocol, SidecarVersion, StreamId, Table};
 use testkit::ring::Ring;
 use xxhash_rust::xxh64::xxh64;
 
@@ -208,6 +208,10 @@ impl Sidecar {
                 self.update_types(table);
                 (ms(1), Operation::Update)
             }
+            Order::NewTypes { table, types, .. } => {
+                self.add_types(table, types);
+                (ms(1), Operation::Update)
+            }
             Order::Update(table) => {
                 self.update(table);
                 self.drain_blocked_types();
@@ -236,7 +240,7 @@ impl Sidecar {
             }
             Meaning::New => {
                 // The LOCK for a table that it already had looks like a renewal.
-                if matches!(order, Order::Types(_) | Order::Update(_)) && order.version() == self.lock_version {
+                if order.kind() == OrderKind::Update && order.version() == self.lock_version {
                     self.locked_since.get_or_insert(now);
                 }
                 self.obey(now, order)
@@ -308,6 +312,18 @@ impl Sidecar {
             _ => self.violation = Some(format!("{} got an UPDATE without hosts", self.name)),
         }
         self.table = None;
+    }
+
+    /// An UPDATE with the hosts that the sidecar knows, and with further actor types that have none.
+    fn add_types(&mut self, table: &Arc<Table>, types: &BTreeSet<Arc<str>>) {
+        self.check_update(table);
+        if self.table.as_ref().is_none_or(|own| own.hosts != table.hosts) || table.hosts.contains_key(&self.name) {
+            self.violation = Some(format!("{} got new actor types with another table, or as a host", self.name));
+        }
+        if self.version == SidecarVersion::V118 {
+            let hosted = self.known.clone().into_iter().filter(|(_, hosts)| !hosts.is_empty());
+            self.learn(hosted.chain(types.iter().map(|name| (name.clone(), BTreeSet::new()))).collect());
+        }
     }
 
     fn check_update(&mut self, table: &Arc<Table>) {

@@ -1,6 +1,6 @@
 //! One stream between a simulated sidecar and the real service. Messages are encoded as in the protocol.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::sync::Arc;
 
@@ -99,13 +99,17 @@ fn order(wire: PlacementOrder) -> Order {
     }
 }
 
-/// A table, or its actor types without hosts; then the types belong to a host that does not exist.
+/// A table, perhaps with further actor types that have no hosts. If no type has hosts, all belong to one that does not exist.
 fn update(version: u64, tables: PlacementTables) -> Order {
-    let without_hosts = tables.entries.values().any(|hosts| hosts.load_map.is_empty());
-    if !without_hosts {
+    let without_hosts = tables.entries.iter().filter(|(_, hosts)| hosts.load_map.is_empty());
+    let types: BTreeSet<Arc<str>> = without_hosts.map(|(name, _)| name.as_str().into()).collect();
+    if types.is_empty() {
         return Order::Update(Arc::new(table(version, tables)));
     }
-    let entities = tables.entries.into_keys().map(Arc::from).collect();
+    if types.len() < tables.entries.len() {
+        return Order::NewTypes { version, table: Arc::new(table(version, tables)), types };
+    }
+    let entities = types.into_iter().collect();
     let nobody = Entry { id: "nobody".into(), port: 0, api_level: 0, leased: false, entities };
     Order::Types(Arc::new(Table { version, hosts: BTreeMap::from([("nobody".into(), Arc::new(nobody))]) }))
 }

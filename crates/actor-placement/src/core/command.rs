@@ -4,6 +4,7 @@
 //! A *round* sends a new table of actor hosts to all sidecars of the namespace, by the orders LOCK, UPDATE and UNLOCK.
 //! Version numbers such as 1.16 are those of the sidecar, daprd.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,6 +25,14 @@ pub enum Order {
     /// sidecar then sees every type as changed, so the next UNLOCK also releases types that an earlier stream left
     /// blocked (docs/compatibility/placement.md#actor-types-that-stay-blocked).
     Types(Arc<Table>),
+    /// An UPDATE with the table that the sidecar already has, and with actor `types` that have no hosts yet. A 1.18 sidecar
+    /// then queues the calls of these types until the UNLOCK (docs/compatibility/placement.md#a-hosts-first-calls).
+    NewTypes {
+        /// Version of the round.
+        version: u64,
+        table: Arc<Table>,
+        types: BTreeSet<Arc<str>>,
+    },
     /// Install this table. Shared, so that it is encoded once for all streams.
     Update(Arc<Table>),
     /// Lets the sidecar use the installed table. Contains the version of the round.
@@ -53,7 +62,7 @@ impl Order {
     pub fn kind(&self) -> OrderKind {
         match self {
             Self::Lock(_) => OrderKind::Lock,
-            Self::Types(_) | Self::Update(_) => OrderKind::Update,
+            Self::Types(_) | Self::NewTypes { .. } | Self::Update(_) => OrderKind::Update,
             Self::Unlock(_) => OrderKind::Unlock,
         }
     }
@@ -61,7 +70,7 @@ impl Order {
     /// The round version in the message.
     pub fn version(&self) -> u64 {
         match self {
-            Self::Lock(v) | Self::Unlock(v) => *v,
+            Self::Lock(version) | Self::NewTypes { version, .. } | Self::Unlock(version) => *version,
             Self::Types(table) | Self::Update(table) => table.version,
         }
     }

@@ -311,6 +311,9 @@ impl Dissemination {
             }
             return;
         }
+        if phase == Phase::Update && stream.new_types_sent.take_if(|sent| version == Some(*sent)).is_some() {
+            return;
+        }
         let current = version.is_none_or(|v| v == self.version) && phase == self.round.phase;
         if current && phase == Phase::Update && stream.blocked_types == BlockedTypes::ClearSent {
             stream.blocked_types = BlockedTypes::Cleared;

@@ -9,6 +9,7 @@ pub mod admission_throttle;
 pub mod drain_116;
 pub mod draining_hosts;
 pub mod long_drains;
+mod new_types;
 pub mod pacing;
 pub mod phase;
 pub mod progress;

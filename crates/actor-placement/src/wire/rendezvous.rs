@@ -65,7 +65,7 @@ pub fn frame(order: &Order, namespace: &str) -> Bytes {
     match order {
         Order::Lock(round) => lock(namespace, *round, Vec::new()),
         Order::Unlock(round) => unlock(namespace, *round),
-        Order::Types(table) | Order::Update(table) => {
+        Order::Types(table) | Order::NewTypes { table, .. } | Order::Update(table) => {
             let tables = Some(PlacementTables { entries: by_type(table), ..PlacementTables::default() });
             framed(&PlacementOrder { tables, ..PlacementOrder::default() })
         }

@@ -56,6 +56,11 @@ impl Sidecar {
                 self.freed = true;
                 Operation::Update
             }
+            Order::NewTypes { table, .. } => {
+                assert_eq!(self.lock, Some(version), "{}", self.name);
+                assert_eq!(self.active.as_ref().map(|active| &active.hosts), Some(&table.hosts), "{}", self.name);
+                Operation::Update
+            }
             Order::Update(table) => {
                 assert!(self.lock.is_some(), "{}: UPDATE without LOCK", self.name);
                 self.pending = Some(table);

@@ -132,6 +132,7 @@ impl Namespace {
     pub fn sent(&mut self, seq: u64) -> Vec<&'static str> {
         let name = |order: &Order| match order {
             Order::Types(_) => "types",
+            Order::NewTypes { .. } => "new types",
             Order::Update(_) => "update",
             Order::Lock(_) => "lock",
             Order::Unlock(_) => "unlock",

@@ -219,6 +219,7 @@ impl Dissemination {
             members.iter().filter(|id| self.streams[id].sidecar_version == SidecarVersion::V116).copied().collect();
         self.expect_acks();
         self.send(self.without_lock(&members), Order::Lock(version), out);
+        self.announce_new_types(out);
     }
 
     /// Filters out 1.16 sidecars that still need an UNLOCK. They count LOCKs and UNLOCKs, and would stay blocked after
@@ -246,7 +247,7 @@ impl Dissemination {
         }
     }
 
-    fn send(&self, streams: Vec<StreamId>, order: Order, out: &mut Vec<Command>) {
+    pub(super) fn send(&self, streams: Vec<StreamId>, order: Order, out: &mut Vec<Command>) {
         debug_assert!(order.version() <= self.version);
         if !streams.is_empty() {
             out.push(Command::Send { streams, order });

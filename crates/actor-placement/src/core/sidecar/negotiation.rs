@@ -152,7 +152,7 @@ mod tests {
                     let operation = match &order {
                         Order::Lock(_) => Operation::Lock,
                         Order::Unlock(_) => Operation::Unlock,
-                        Order::Types(_) => Operation::Update,
+                        Order::Types(_) | Order::NewTypes { .. } => Operation::Update,
                         Order::Update(table) => {
                             self.tables.extend(streams.iter().map(|stream| (stream.seq, table.hosts.len())));
                             Operation::Update

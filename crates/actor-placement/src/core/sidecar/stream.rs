@@ -66,6 +66,8 @@ pub(in crate::core) struct Stream {
     pub table: Option<u64>,
     pub installed: Installed,
     pub blocked_types: BlockedTypes,
+    /// Version of the round whose `Order::NewTypes` the sidecar has not acknowledged yet.
+    pub new_types_sent: Option<u64>,
     /// Version of a table that was sent to this stream outside a round. Acknowledgements of it are ignored.
     pub pushed_version: Option<u64>,
     /// Number of acknowledgements that one of upstream's test clients sent ahead of their phases. Each counts for one
@@ -73,11 +75,16 @@ pub(in crate::core) struct Stream {
     pub early_acks: u32,
 }
 
+/// Whether a sidecar may be daprd 1.18, which blocks single actor types. Without mTLS, 1.18 counts as 1.17. A client without
+/// API level is a test client of upstream, and expects what upstream sends.
+pub(in crate::core) fn may_be_v118(host: &Host, sidecar_version: SidecarVersion) -> bool {
+    matches!(sidecar_version, SidecarVersion::V117 | SidecarVersion::V118) && host.api_level > 0
+}
+
 impl Stream {
     pub fn new(host: Host, sidecar_version: SidecarVersion, opened: Moment) -> Self {
-        // A client without API level is a test client of upstream, and expects what upstream sends.
-        // Without mTLS, 1.18 counts as 1.17.
-        let may_be_v118 = matches!(sidecar_version, SidecarVersion::V117 | SidecarVersion::V118) && host.api_level > 0;
+        let blocked_types =
+            if may_be_v118(&host, sidecar_version) { BlockedTypes::Possible } else { BlockedTypes::None };
         Self {
             host,
             sidecar_version,
@@ -88,7 +95,8 @@ impl Stream {
             locked: None,
             table: None,
             installed: Installed::Nothing,
-            blocked_types: if may_be_v118 { BlockedTypes::Possible } else { BlockedTypes::None },
+            blocked_types,
+            new_types_sent: None,
             pushed_version: None,
             early_acks: 0,
         }
