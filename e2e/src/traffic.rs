@@ -21,7 +21,7 @@ use self::calls::{Caller, RATE};
 use self::jobs::{JobApp, NewJobs};
 use self::timeline::{Event, Timeline, now};
 use crate::compat::app_group::RELEASES;
-use crate::trial::Trial;
+use crate::trial::{Sidecar, Trial};
 
 /// The series and the namespace of the tests that replace pods of the control plane under the same applications.
 pub const REPLACED_PODS: &str = "replaced-pods";
@@ -57,6 +57,11 @@ impl Traffic {
         let new_jobs = apps.last().context("no application gets jobs")?.keep_scheduling().await?;
         let repeating_turns = apps.iter().cloned().map(JobApp::repeat_dropped_turns).collect();
         Ok(Self { caller, apps, new_jobs, began: now(), events: Vec::new(), _repeating_turns: repeating_turns })
+    }
+
+    /// The sidecars that get jobs. The last one also schedules new ones.
+    pub fn sidecars(&self) -> Vec<Sidecar> {
+        self.apps.iter().map(|app| app.sidecar.clone()).collect()
     }
 
     /// Causes a fault by `work`, and waits until the applications have recovered.

@@ -53,6 +53,9 @@ pub struct Args {
     /// Answer `GET /backlog` on the port for metrics, which tells anybody how many jobs an app has.
     #[arg(long, default_value_t = true)]
     pub serve_backlog: bool,
+    /// Tell each sidecar of one replica instead of all. That saves memory, but its jobs wait longer if that one fails.
+    #[arg(long)]
+    pub one_replica_per_sidecar: bool,
     #[command(flatten)]
     pub listen: ListenArgs,
     #[command(flatten)]
@@ -236,6 +239,8 @@ pub struct Config {
     pub listen: ListenArgs,
     pub max_connections: usize,
     pub serve_backlog: bool,
+    /// Whether the list that a sidecar gets from `WatchHosts` names one replica instead of all.
+    pub one_replica_per_sidecar: bool,
     pub port: u16,
     /// Address of this replica for sidecars.
     pub broadcast: Broadcast,
@@ -336,6 +341,7 @@ impl Args {
             synced: environment.synced,
             listen: self.listen,
             serve_backlog: self.serve_backlog,
+            one_replica_per_sidecar: self.one_replica_per_sidecar,
             port: self.port,
         })
     }

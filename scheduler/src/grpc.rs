@@ -1,5 +1,6 @@
 //! The gRPC services on the port for sidecars and on the port for replicas.
 
+mod assigner;
 mod budget;
 pub(crate) mod caller;
 mod deliveries;
@@ -22,6 +23,7 @@ use runtime::CancellationToken;
 use tonic::body::Body;
 use tonic::codegen::Service as _;
 
+pub use assigner::Assigner;
 pub use budget::budget_for;
 use budget::{BESIDES_CONTENT, Budget, Budgets, MeteredBody, Reservation};
 pub use leader_client::{LEADER_WAIT_TIMEOUT, LeaderClient};

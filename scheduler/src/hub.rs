@@ -77,6 +77,8 @@ pub struct HubParts {
     pub address: Arc<str>,
     /// Number of replicas in the configuration.
     pub configured_replicas: usize,
+    /// The value of `--one-replica-per-sidecar`.
+    pub one_replica_per_sidecar: bool,
     /// Whether this replica is willing to place actors.
     pub offer: watch::Receiver<Offer>,
     pub limits: Limits,

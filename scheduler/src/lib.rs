@@ -61,7 +61,7 @@ use tonic::service::Routes;
 use crate::actors::{Actors, Surroundings};
 use crate::args::Config;
 use crate::backup::BackupService;
-use crate::grpc::{LeaderClient, LeaderService, SidecarServer, SidecarService};
+use crate::grpc::{Assigner, LeaderClient, LeaderService, SidecarServer, SidecarService};
 use crate::hub::{Hub, HubHandle, HubParts, LinksService, UplinkTask};
 use crate::inspection::Inspector;
 use crate::job_store::JobStore;
@@ -188,15 +188,20 @@ async fn start_tasks(config: Config) -> Result<Scheduler, BoxError> {
     let Opened { replica, store, origin, tasks: raft_tasks } = opening.open().await?;
     backlog.open(&replica);
     spawn_health(&mut tasks, health_listener, &health, replica.clone(), limits.clone());
-    let (configured_replicas, offer) = (config.store.members.len(), actors.offer());
-    let (own, at, shared) = (replica.clone(), advertised.clone(), limits.clone());
-    let parts =
-        HubParts { replica: own, address: at, configured_replicas, offer, limits: shared, metrics: metrics.clone() };
-    let (hub, hub_handle) = Hub::new(parts);
+    let (hub, hub_handle) = Hub::new(HubParts {
+        replica: replica.clone(),
+        address: advertised.clone(),
+        configured_replicas: config.store.members.len(),
+        one_replica_per_sidecar: config.one_replica_per_sidecar,
+        offer: actors.offer(),
+        limits: limits.clone(),
+        metrics: metrics.clone(),
+    });
     tasks.spawn("scheduler.hub", |stop| hub.run(stop));
     let jobs = JobStore::new(replica.clone(), hub_handle.clone(), limits);
     spawn_upkeep(&mut tasks, &replica, &jobs, &hub_handle, &metrics);
     let (sidecars, hosts) = (actors.sidecars.clone(), hub_handle.hosts());
+    let assigner = config.one_replica_per_sidecar.then(|| Assigner::new(advertised.clone()));
     let around = Surroundings { replica: replica.clone(), peers: peers.clone(), address: advertised, hosts };
     let placement = actors.start(&mut tasks, &config, around).await?;
 
@@ -213,7 +218,8 @@ async fn start_tasks(config: Config) -> Result<Scheduler, BoxError> {
     spawn_namespaces(&mut tasks, &config, &health, jobs.clone()).await?;
     let repairs = RepairParts { replica: replica.clone(), store, origin, hub: hub_handle.clone() };
     spawn_cli(&mut tasks, &config, &leader, repairs, placement.clone()).await?;
-    let service = SidecarService::new(leader, hub_handle.clone(), config.workload.is_some(), metrics);
+    let service =
+        SidecarService::new(leader, hub_handle.clone(), config.workload.is_some(), metrics).with_assigner(assigner);
     let placing = config.placement.is_enabled.then(|| placement.service.clone());
     let server = SidecarServer::new(service.with_sidecars(sidecars), placing, config.store.max_job_size);
     tasks.spawn("scheduler.grpc", |stop| serve_sidecars((listener, admission), server, peers, serving.clone(), stop));

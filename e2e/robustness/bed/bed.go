@@ -27,6 +27,8 @@ type Options struct {
 	// Folders with that program. A replica takes the next one at each start.
 	Programs []string
 	Flags    []string
+	// The scheduler gets this setting as a variable, because former releases refuse the flag.
+	OneReplicaPerSidecar bool
 	// The folder for the replicas' logs.
 	Logs string
 }

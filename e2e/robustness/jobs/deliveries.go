@@ -3,6 +3,9 @@ package jobs
 import (
 	"context"
 	"fmt"
+	"log"
+	"math/rand/v2"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -25,10 +28,39 @@ func (d *Deliveries) add(ctx context.Context, c client) error {
 	return err
 }
 
-// receive keeps a stream open, and thereby the connection that all callers share.
-func (d *Deliveries) receive(c client) {
-	for ; ; time.Sleep(300 * time.Millisecond) {
-		stream, err := c.WatchJobs(context.Background())
+// followLists receives jobs from the replicas of the last list, as daprd 1.19 does. Any replica may send the lists.
+func (d *Deliveries) followLists(clients []client) {
+	closeStreams := func() {}
+	for ; ; time.Sleep(time.Second) {
+		lists, err := clients[rand.IntN(len(clients))].WatchHosts(context.Background(), &api.WatchHostsRequest{})
+		for err == nil {
+			var list *api.WatchHostsResponse
+			if list, err = lists.Recv(); err == nil {
+				closeStreams()
+				closeStreams = d.receiveFrom(list.GetHosts(), clients)
+			}
+		}
+	}
+}
+
+// receiveFrom keeps a stream open to each of the hosts, until the returned function is called.
+func (d *Deliveries) receiveFrom(hosts []*api.Host, clients []client) context.CancelFunc {
+	log.Print("the sidecar gets the list ", hosts)
+	ctx, cancel := context.WithCancel(context.Background())
+	for _, host := range hosts {
+		for _, c := range clients {
+			if strings.HasSuffix(c.connection.Target(), "/"+host.GetAddress()) {
+				go d.receive(ctx, c)
+			}
+		}
+	}
+	return cancel
+}
+
+// receive keeps a stream open until ctx ends.
+func (d *Deliveries) receive(ctx context.Context, c client) {
+	for ; ctx.Err() == nil; time.Sleep(reconnectPause) {
+		stream, err := c.WatchJobs(ctx)
 		if err != nil {
 			continue
 		}

@@ -22,7 +22,8 @@ const (
 	namespace = "default"
 	largeSize = 128 << 10
 	// A burst has up to 100 calls a second, which is more than a follower gets if it takes 64 entries in a slow sync.
-	burstInterval = 10 * time.Millisecond
+	burstInterval  = 10 * time.Millisecond
+	reconnectPause = 300 * time.Millisecond
 )
 
 // Load is all clients of one cluster. Each kind of job belongs to an app of its own.
@@ -46,15 +47,22 @@ type client struct {
 	connection *grpc.ClientConn
 }
 
-// Start begins to call all replicas.
-func Start(connections []*grpc.ClientConn) *Load {
+// Start begins to call all replicas. Jobs are received from all of them too, or with followsLists from the listed ones.
+func Start(connections []*grpc.ClientConn, followsLists bool) *Load {
 	ctx, stop := context.WithCancel(context.Background())
 	l := &Load{stopped: ctx.Done(), stop: stop}
 	l.Ledger.stored, l.Ledger.misses = map[string]time.Time{}, map[string]Miss{}
 	for _, connection := range connections {
 		c := client{api.NewSchedulerClient(connection), connection}
 		l.clients = append(l.clients, c)
-		go l.Deliveries.receive(c)
+		go c.stayConnected()
+	}
+	if followsLists {
+		go l.Deliveries.followLists(l.clients)
+	} else {
+		for _, c := range l.clients {
+			go l.Deliveries.receive(context.Background(), c)
+		}
 	}
 	l.repeat(200*time.Millisecond, l.Ledger.add)
 	l.repeat(3*time.Second, l.Ledger.audit)
@@ -93,6 +101,13 @@ func (l *Load) goesOnAfter(period time.Duration) bool {
 		return false
 	case <-time.After(time.Until(end)):
 		return true
+	}
+}
+
+// stayConnected reopens the connection that all callers share, because they only use it while it is ready.
+func (c client) stayConnected() {
+	for ; ; time.Sleep(reconnectPause) {
+		c.connection.Connect()
 	}
 }
 

@@ -103,7 +103,9 @@ func ForActors(seed uint64) Plan {
 	}
 	slices.SortStableFunc(f.Changes, func(a, b Change) int { return cmp.Compare(a.At, b.At) })
 	service := pick(d, "placement", "placement", "scheduler")
-	return Plan{Seed: seed, Service: service, Replicas: d.replicas, Fleet: f.Fleet, Episodes: []Episode{{Story: "restarts", Faults: d.faults}}}
+	p := Plan{Seed: seed, Service: service, Replicas: d.replicas, Fleet: f.Fleet, Episodes: []Episode{{Story: "restarts", Faults: d.faults}}}
+	p.HasOneReplicaPerSidecar = service == "scheduler" && hasOneReplicaPerSidecar(seed)
+	return p
 }
 
 // fleetDraft is a fleet that is being written.

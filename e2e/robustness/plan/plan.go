@@ -94,7 +94,9 @@ type Plan struct {
 	SnapshotCount int
 	// Large jobs make the scheduler purge its log, and begin new files.
 	HasLargeJobs bool
-	Episodes     []Episode
+	// The scheduler has --one-replica-per-sidecar.
+	HasOneReplicaPerSidecar bool
+	Episodes                []Episode
 	// The real sidecars and what happens to them, or nil if the clients are simulated.
 	Fleet *Fleet
 }
@@ -129,15 +131,22 @@ func begin(seed uint64, first story) (Plan, *draft) {
 	if d.IntN(4) == 0 && !first.needsScheduler {
 		p.Service = "placement"
 	}
+	p.HasOneReplicaPerSidecar = p.Service == "scheduler" && hasOneReplicaPerSidecar(seed)
 	if first.prefersPurges && d.IntN(3) > 0 {
 		p.SnapshotCount, p.HasLargeJobs = 50, true
 	}
 	return p, d
 }
 
+// hasOneReplicaPerSidecar is true for a third of the seeds. Its own source of randomness leaves their faults as they are.
+func hasOneReplicaPerSidecar(seed uint64) bool { return rand.New(rand.NewPCG(seed, 2)).IntN(3) == 0 }
+
 // Title describes the plan in one line.
 func (p Plan) Title() string {
 	title := fmt.Sprintf("seed %d: %s of %d", p.Seed, p.Service, p.Replicas)
+	if p.HasOneReplicaPerSidecar {
+		title += ", one replica per sidecar"
+	}
 	if p.Fleet != nil {
 		return title + p.Fleet.title()
 	}

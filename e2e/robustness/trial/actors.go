@@ -47,7 +47,7 @@ func startControlPlane(p plan.Plan, programs []string, sidecars *actors.Options)
 			fmt.Sprint("--placement-actor-lease=", p.Fleet.HasLease),
 		}
 	}
-	options.Flags = slices.Concat(bed.MTLSFlags, flags)
+	options.Flags, options.OneReplicaPerSidecar = slices.Concat(bed.MTLSFlags, flags), p.HasOneReplicaPerSidecar
 	t := newTrial(bed.Start(options), options.Logs)
 	bed.ServeAsService(t.replicas)
 	for _, r := range t.replicas {

@@ -95,6 +95,7 @@ func start(p plan.Plan, programs []string, folder string) (*trial, error) {
 	options := bed.Options{Service: p.Service, Replicas: most, Absent: most - first, Prefix: "r", Programs: programs, Logs: folder}
 	if p.Service == "scheduler" {
 		options.Flags = []string{fmt.Sprint("--etcd-snapshot-count=", p.SnapshotCount)}
+		options.OneReplicaPerSidecar = p.HasOneReplicaPerSidecar
 	}
 	all := bed.Start(options)
 	t := newTrial(all[:p.Replicas], folder)
@@ -103,7 +104,7 @@ func start(p plan.Plan, programs []string, folder string) (*trial, error) {
 		connections = append(connections, r.Dial())
 	}
 	if p.Service == "scheduler" {
-		t.jobs = jobs.Start(connections)
+		t.jobs = jobs.Start(connections, p.HasOneReplicaPerSidecar)
 		t.probe, t.lastWrite = t.jobs.Probe, t.jobs.Ledger.LastWrite
 	} else {
 		load := hosts.Start(connections)

@@ -7,16 +7,17 @@ use anyhow::{Context, Result, ensure};
 use cluster::access::{Access, Port};
 use cluster::control_plane::{HEALTH_PORT, NAMESPACE};
 use cluster::pods::{is_ready, restarts};
-use cluster::wait_for;
+use cluster::{Cluster, wait_for};
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Api, DeleteParams};
 use rustix::process::Signal;
 use serde_json::Value;
 use tokio::time::timeout;
 
+use super::{change_values, wait_for_rollout};
 use crate::traffic::Traffic;
 use crate::traffic::bounds::Fault;
-use crate::trial::Trial;
+use crate::trial::{Sidecar, Trial};
 
 pub const PLACEMENT: &str = "dapr-placement-server";
 pub const SCHEDULER: &str = "dapr-scheduler-server";
@@ -96,6 +97,28 @@ pub async fn end_scheduler(trial: &Trial, pod: &str, signal: Signal) -> Result<(
     wait_for(&format!("{pod} is back"), TIMEOUT, async || {
         let pod = pods.get(pod).await?;
         Ok((restarts(&pod) > before && is_ready(&pod)).then_some(()))
+    })
+    .await
+}
+
+/// Sets `dapr_scheduler.oneReplicaPerSidecar` with Helm beside the other `values`, and waits for the rollout.
+pub async fn set_one_replica_per_sidecar(cluster: &Cluster, mut values: Value, is_on: bool) -> Result<()> {
+    values["dapr"]["dapr_scheduler"]["oneReplicaPerSidecar"] = is_on.into();
+    change_values(&values).await?;
+    wait_for_rollout(cluster, &format!("statefulset/{SCHEDULER}"))
+}
+
+/// Returns the pods of the scheduler that a sidecar is connected to, once there are `count` of them.
+pub async fn schedulers_of(trial: &Trial, sidecar: &Sidecar, count: usize) -> Result<Vec<Pod>> {
+    wait_for(&format!("{} uses {count} schedulers", sidecar.pod), TIMEOUT, async || {
+        let list = sidecar.metadata().await?["scheduler"]["connected_addresses"].to_string();
+        let is_listed = |pod: &Pod| {
+            let address = pod.status.as_ref().and_then(|status| status.pod_ip.as_ref());
+            address.is_some_and(|address| list.contains(&format!("{address}:50006")))
+        };
+        let pods: Vec<_> = trial.access.pods(NAMESPACE, SCHEDULER).await?.into_iter().filter(is_listed).collect();
+        ensure!(pods.len() == count && list.matches(":50006").count() == count, "{list}");
+        Ok(Some(pods))
     })
     .await
 }

@@ -81,6 +81,18 @@ promises! {
             "The silent node has a DNS server. Calls time out after 30 s, and open a circuit breaker for 60 s.",
             "Service invocations fail for";
     }
+    "one replica" {
+        /// A stopping replica delivers nothing while it waits 4 s for results, and 2 s to leave the list.
+        OWN_STOPS = 4_000 + 2_000, "Its replica is replaced, or you change the value.", "The sidecar's jobs wait";
+        /// A new leader lists a lost replica for another 2 s.
+        OWN_LOST = LEADER_LOST.ms + 2_000, "Its replica crashes.", "Its jobs wait, and new ones may be refused, for";
+        /// TCP needs up to 4 s to repeat what was lost.
+        OWN_CUT_OFF = SHORT_PARTITION.ms,
+            "Its replica is cut off for 10 s, or the sidecar cannot reach it for that time.",
+            "Its jobs and requests wait, and requests may fail, for";
+        /// Outside of this code: a sidecar may need a new list through the Service, which still leads to the silent node.
+        OWN_SILENT = OUTDATED_LIST.ms, "The node of its replica goes silent.", "Its jobs wait, and new ones fail, for";
+    }
     "upgrades" {
         /// Outside of this code: it tries each of three addresses that it has once resolved for 20 s.
         ACTORS_OF_1_16 = 3 * 20_000 + 10_000,
@@ -145,6 +157,16 @@ pub enum Fault {
     NodeSilent {
         has_dns: bool,
         strands_sidecars: bool,
+    },
+    /// With `oneReplicaPerSidecar` before or afterwards, pods of the scheduler are replaced one by one.
+    OwnSchedulerRolled,
+    /// With that value, the replica of a sidecar is killed.
+    OwnSchedulerLost,
+    /// With that value, a sidecar cannot reach its replica for 10 s.
+    OwnSchedulerCutOff,
+    /// With that value, the node with a sidecar's replica is silent. Sidecars have short keepalives.
+    OwnSchedulerSilent {
+        has_dns: bool,
     },
     /// An upgrade from an earlier release of this control plane, or to other values.
     UpgradedFromOurs,
@@ -229,6 +251,13 @@ impl Fault {
                     new_jobs_fail: OUTDATED_LIST,
                     ..silent(UNANSWERED)
                 }
+            }
+            Self::OwnSchedulerRolled => Bounds { deliveries: OWN_STOPS, ..Self::SchedulerRolled.bounds() },
+            Self::OwnSchedulerLost => without_jobs(OWN_LOST),
+            Self::OwnSchedulerCutOff => Bounds { deliveries: OWN_CUT_OFF, ..silent(OWN_CUT_OFF) },
+            Self::OwnSchedulerSilent { has_dns } => {
+                let with_all = Self::NodeSilent { has_dns, strands_sidecars: false }.bounds();
+                Bounds { deliveries: OWN_SILENT, lists: NOTHING, ..with_all }
             }
             Self::UpgradedFromOurs => {
                 Bounds { actors: ACTORS_MOVE, oldest_actors: ACTORS_OF_1_16, ..without_jobs(SCHEDULER_UPGRADED) }

@@ -8,13 +8,13 @@ use anyhow::{Context, Result, ensure};
 use cluster::access::Access;
 use cluster::nodes::{self, CONTROL_PLANE, WORKERS};
 use cluster::{Cluster, control_plane, wait_for};
-use e2e::compat::control_plane_is_rolled_out;
-use e2e::compat::replicas::{self, PLACEMENT};
+use e2e::compat::replicas::{self, PLACEMENT, SCHEDULER};
+use e2e::compat::{self, control_plane_is_rolled_out};
 use e2e::traffic::Traffic;
 use e2e::traffic::bounds::Fault;
 use e2e::traffic::calls::Caller;
 use e2e::traffic::timeline::now;
-use e2e::trial::{Trial, with_namespace};
+use e2e::trial::{Sidecar, Trial, with_namespace};
 use programs::progress::say;
 use quickstart::applications::{NAMESPACE, port_of};
 use quickstart::{jobs, workflows};
@@ -162,9 +162,28 @@ async fn a_worker_is_drained_and_one_is_stopped_with_ha_and_short_keepalives() -
         traffic.through(fault, "a worker is drained", drain(trial, WORKERS[0])).await?;
         let fault = |has_dns| Fault::NodeSilent { has_dns, strands_sidecars: false };
         lose_power(trial, &mut traffic, WORKERS[1], fault).await?;
+        let sidecars = traffic.sidecars();
+        let switch = worker_with_own_scheduler(trial, &sidecars);
+        let worker = traffic.through(Fault::OwnSchedulerRolled, "each sidecar gets one scheduler", switch).await?;
+        lose_power(trial, &mut traffic, &worker, |has_dns| Fault::OwnSchedulerSilent { has_dns }).await?;
         traffic.end().await
     })
     .await
+}
+
+/// Switches `oneReplicaPerSidecar` on, and returns a worker with the replica of one of these sidecars, preferably the last.
+async fn worker_with_own_scheduler(trial: &Trial, sidecars: &[Sidecar]) -> Result<String> {
+    replicas::set_one_replica_per_sidecar(&trial.cluster, short_keepalives(), true).await?;
+    loop {
+        for sidecar in sidecars.iter().rev() {
+            let node = replicas::schedulers_of(trial, sidecar, 1).await?.remove(0).spec.and_then(|spec| spec.node_name);
+            if let Some(worker) = node.filter(|node| node != CONTROL_PLANE) {
+                return Ok(worker);
+            }
+        }
+        // With new addresses, the replicas get other sidecars.
+        compat::restart(&trial.cluster, &format!("statefulset/{SCHEDULER}"))?;
+    }
 }
 
 /// Calls an actor every half second until it has answered ten times in a row. The applications restart too, so the calls

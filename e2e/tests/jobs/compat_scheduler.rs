@@ -8,15 +8,15 @@ use cluster::access::Access;
 use cluster::control_plane::NAMESPACE;
 use cluster::control_plane::helm::acceptance_values_with;
 use cluster::options::Up;
-use cluster::wait_for;
+use cluster::{nodes, wait_for};
 use e2e::compat;
-use e2e::compat::replicas::{SCHEDULER, end_scheduler, readiness, voters};
+use e2e::compat::replicas::{SCHEDULER, end_scheduler, readiness, schedulers_of, set_one_replica_per_sidecar, voters};
 use e2e::traffic::bounds::Fault;
 use e2e::traffic::calls::Caller;
 use e2e::traffic::timeline::now;
 use e2e::traffic::{REPLACED_PODS, Traffic};
-use e2e::trial::Trial;
-use e2e::trial::with_kept_namespace;
+use e2e::trial::{Sidecar, Trial, with_kept_namespace};
+use kube::ResourceExt as _;
 use quickstart::{applications, jobs, workflows};
 use rustix::process::Signal;
 use serde_json::Value;
@@ -29,6 +29,7 @@ e2e::tests! {
     ],
     WHOLE_CONTROL_PLANE.with(&[AllSidecars]).timed().in_series(REPLACED_PODS).about(&[Scheduler]) => [
         every_sidecar_gets_its_jobs_while_replicas_are_lost,
+        a_sidecar_with_one_replica_gets_its_jobs_while_that_one_is_lost,
     ],
 }
 
@@ -115,6 +116,49 @@ async fn every_sidecar_gets_its_jobs_while_replicas_are_lost() -> Result<()> {
         let partition = cut_off(trial, &replicas[0], &replicas[1]);
         traffic.through(Fault::SchedulerLeaderCutOff, "the leader is cut off", partition).await?;
         voters(&trial.access, SCHEDULER, REPLICAS).await?;
+        traffic.end().await
+    })
+    .await
+}
+
+/// Drops the packets from a sidecar on the control-plane node to the schedulers for a while.
+async fn block_schedulers(trial: &Trial, sidecar: &Sidecar) -> Result<()> {
+    let address = ["get", "pod", &sidecar.pod, "--namespace", trial.namespace, "--output=jsonpath={.status.podIP}"];
+    let _blocked = trial.cluster.nodes()?.block(nodes::CONTROL_PLANE, &[trial.cluster.kubectl(&address)?], 50006)?;
+    sleep(CUT_OFF).await;
+    Ok(())
+}
+
+/// `oneReplicaPerSidecar` is switched on and off under load. In between, each sidecar loses its replica once.
+async fn a_sidecar_with_one_replica_gets_its_jobs_while_that_one_is_lost() -> Result<()> {
+    with_kept_namespace(REPLACED_PODS, async |trial| {
+        let mut traffic = Traffic::of_all_sidecars(trial).await?;
+        let sidecars = traffic.sidecars();
+        let switch = async |is_on| {
+            set_one_replica_per_sidecar(&trial.cluster, json!({}), is_on).await?;
+            for sidecar in &sidecars {
+                schedulers_of(trial, sidecar, if is_on { 1 } else { REPLICAS }).await?;
+            }
+            Ok(())
+        };
+        let own = async |sidecar| {
+            voters(&trial.access, SCHEDULER, REPLICAS).await?;
+            anyhow::Ok(schedulers_of(trial, sidecar, 1).await?[0].name_any())
+        };
+        traffic.through(Fault::OwnSchedulerRolled, "the value is switched on", switch(true)).await?;
+        for sidecar in &sidecars {
+            let (replica, what) = (own(sidecar).await?, format!("the replica of {} is killed", sidecar.pod));
+            traffic.through(Fault::OwnSchedulerLost, &what, end_scheduler(trial, &replica, Signal::KILL)).await?;
+        }
+        let writer = sidecars.last().context("no sidecar gets jobs")?;
+        let replica = own(writer).await?;
+        let other = voters(&trial.access, SCHEDULER, REPLICAS).await?.into_iter().find(|name| *name != replica);
+        let other = other.context("there is no other replica")?;
+        traffic.through(Fault::OwnSchedulerCutOff, "a replica is cut off", cut_off(trial, &replica, &other)).await?;
+        own(writer).await?;
+        let blocked = block_schedulers(trial, writer);
+        traffic.through(Fault::OwnSchedulerCutOff, "a sidecar cannot reach its replica", blocked).await?;
+        traffic.through(Fault::OwnSchedulerRolled, "the value is switched off", switch(false)).await?;
         traffic.end().await
     })
     .await

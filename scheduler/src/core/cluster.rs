@@ -1,6 +1,7 @@
 //! Decisions about the cluster of scheduler replicas: which replicas are announced to sidecars, whose clock is trusted,
 //! whether the scheduler places actors, and when a store is repaired, cleaned up or raised to a new format.
 
+pub(crate) mod assignment;
 pub(crate) mod authority;
 pub(crate) mod clock_skew;
 pub(crate) mod hosts;

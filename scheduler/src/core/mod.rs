@@ -12,6 +12,7 @@ mod now;
 pub(crate) mod sample;
 pub mod state;
 
+pub use cluster::assignment::Assignment;
 pub use cluster::authority::{
     Addresses, Authority, GONE_AFTER, HostList, Listed, Offer, OfferState, Presence, Sighting,
 };

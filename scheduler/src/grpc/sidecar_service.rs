@@ -19,7 +19,7 @@ use tonic::{Code, Request, Response, Status, Streaming};
 
 use super::budget::Reservation;
 use super::deliveries::Messages;
-use super::{LeaderClient, LeaderService};
+use super::{Assigner, LeaderClient, LeaderService};
 use crate::actors::Sidecars;
 use crate::core::{ForeignType, HostList, SentHosts, is_activity_result};
 use crate::grpc::status::{Refusal, like_bulk_deletion};
@@ -48,13 +48,15 @@ pub struct SidecarService {
     metrics: Metrics,
     /// The registry of what sidecars say about actor placement. `None` without `--placement-enabled`.
     sidecars: Option<Sidecars>,
+    /// Chooses one replica for each sidecar. `None` without `--one-replica-per-sidecar`.
+    assigner: Option<Assigner>,
 }
 
 impl SidecarService {
     /// Creates the service. With `mtls`, the identity in a caller's certificate must match the app that its request
     /// names.
     pub fn new(leader: LeaderClient, hub: HubHandle, mtls: bool, metrics: Metrics) -> Self {
-        Self { leader, hub, mtls, metrics, sidecars: None }
+        Self { leader, hub, mtls, metrics, sidecars: None, assigner: None }
     }
 
     /// Sets the registry in which each job stream records whether its sidecar supports actor placement by the
@@ -62,6 +64,12 @@ impl SidecarService {
     #[must_use]
     pub fn with_sidecars(self, sidecars: Option<Sidecars>) -> Self {
         Self { sidecars, ..self }
+    }
+
+    /// With an `assigner`, each sidecar's list names one replica instead of all.
+    #[must_use]
+    pub fn with_assigner(self, assigner: Option<Assigner>) -> Self {
+        Self { assigner, ..self }
     }
 
     fn authorize<T>(&self, request: &Request<T>, namespace: &str, app_id: &str) -> Result<(), Status> {
@@ -236,6 +244,7 @@ impl Scheduler for SidecarService {
         let (outbox, deliveries) = outbox();
         let budget = Reservation::of(&request).map(Reservation::budget);
         let registration = self.sidecars.as_ref().map(|sidecars| sidecars.register(peer::of(&request), &initial));
+        let counted = self.assigner.as_ref().map(|assigner| assigner.count_stream(peer::of(&request)));
         let (unknown, namespace, app_id) = (self.metrics.unknown.clone(), initial.namespace, initial.app_id);
         let is_known = move |message: &WatchJobsRequest| {
             if message.watch_job_request_type.is_none() {
@@ -246,10 +255,10 @@ impl Scheduler for SidecarService {
         let results = request.into_inner().try_filter(is_known).boxed();
         self.hub.send(Input::StreamOpened { watch: watch.into(), outbox, results }).await;
         let messages = Messages::stream(deliveries, self.leader.jobs().clone(), self.hub.clone(), budget);
-        let Some(registration) = registration else {
+        if registration.is_none() && counted.is_none() {
             return Ok(Response::new(messages));
-        };
-        Ok(Response::new(messages.inspect(move |_| _ = &registration).boxed()))
+        }
+        Ok(Response::new(messages.inspect(move |_| _ = (&registration, &counted)).boxed()))
     }
 
     async fn watch_hosts(
@@ -261,9 +270,10 @@ impl Scheduler for SidecarService {
             Caller::Named(id) => Some(id.namespace().as_str().into()),
             Caller::Nameless | Caller::Unauthenticated => None,
         };
+        let assignment = self.assigner.as_ref().map(|assigner| assigner.assign(peer::of(&request)));
         let watcher = HostsWatcher {
             lists: self.hub.hosts(),
-            sent: SentHosts::new(user_agent.unwrap_or_default(), namespace),
+            sent: SentHosts::new(user_agent.unwrap_or_default(), namespace).assigned_by(assignment),
             sidecar: self.sidecars.clone().zip(peer::of(&request).cloned()),
         };
         let next = |mut watcher: HostsWatcher| async move { Some((Ok(watcher.next().await?), watcher)) };

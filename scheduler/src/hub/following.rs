@@ -47,12 +47,14 @@ impl Hub {
     /// Makes older sidecars reconnect after this replica was unreachable for a while.
     ///
     /// Some sidecars reopen a broken stream only when they get a new list of replicas. If a stream ended around the
-    /// outage and the list has not changed since, this replica reconnects to the leader with a new generation, as if it
+    /// outage and they have got no list since, this replica reconnects to the leader with a new generation, as if it
     /// had restarted. Those sidecars are then sent the same list again.
     pub(super) fn check_absence(&mut self) {
         let Some(absence) = self.absence.take_if(|absence| absence.end <= Instant::now()) else { return };
         let is_since = |time: Option<Instant>| time.is_some_and(|time| time >= absence.start);
-        if is_since(self.stream_ended) && !is_since(*self.handle.relisted.lock()) {
+        // A sidecar that has one replica is not told of changes to the others.
+        let got_list = !self.parts.one_replica_per_sidecar && is_since(*self.handle.relisted.lock());
+        if is_since(self.stream_ended) && !got_list {
             self.listed.generation = self.listed.generation.wrapping_add(1);
             self.leader_link.close();
         }

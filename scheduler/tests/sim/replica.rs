@@ -18,7 +18,7 @@ use raft::{
 };
 use runtime::{BoxError, CancellationToken};
 use scheduler::core::Quotas;
-use scheduler::grpc::{LeaderClient, SidecarService};
+use scheduler::grpc::{Assigner, LeaderClient, SidecarService};
 use scheduler::hub::{Hub, HubHandle, HubParts, LinksService};
 use scheduler::job_store::JobStore;
 use scheduler::metrics::Metrics;
@@ -200,12 +200,14 @@ async fn run(wire: &Wire, template: Template, opened: Opened, restart: Restart) 
         replica: replica.clone(),
         address: wire.from.address.as_str().into(),
         configured_replicas: template.replicas,
+        one_replica_per_sidecar: wire.world.has_one_replica_per_sidecar(),
         offer: tokio::sync::watch::Sender::default().subscribe(),
         limits: limits.clone(),
         metrics: metrics.clone(),
     });
     let jobs = JobStore::new(replica.clone(), hub.clone(), limits.clone());
-    let sidecars = sidecar_service(&node, &jobs, &hub, metrics)?;
+    let assigner = wire.world.has_one_replica_per_sidecar().then(|| Assigner::new(wire.from.address.as_str().into()));
+    let sidecars = sidecar_service(&node, &jobs, &hub, metrics)?.with_assigner(assigner);
     let parts =
         Parts { replica: replica.clone(), hub: hub.clone(), jobs: jobs.clone(), peers: node.service(), sidecars };
     *wire.from.parts.lock() = Some(parts);

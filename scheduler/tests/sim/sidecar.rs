@@ -10,6 +10,7 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use futures::future::{OptionFuture, join_all};
 use futures::stream::FuturesUnordered;
+use identity::Peer;
 use parking_lot::Mutex;
 use prost::Message as _;
 use proto::scheduler::v1::scheduler_client::SchedulerClient;
@@ -24,7 +25,7 @@ use scheduler::core::{MAX_INLINE, RequestId};
 use scheduler::grpc::LeaderService;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
-use tonic::Status;
+use tonic::{Request, Status};
 
 use crate::ledger::{Kind, LIMIT, Order, name, named};
 use crate::network::{SERVICE, Wire};
@@ -96,11 +97,20 @@ impl Sidecar {
         self.reloads.load(Ordering::Relaxed)
     }
 
-    /// Whether it has all its streams to exactly these replicas.
+    /// Whether it has all its streams to exactly these replicas, or to one of them if that is what it should have.
     pub fn is_connected_to(&self, replicas: &[Arc<Process>]) -> bool {
         let hosts = self.hosts.lock();
-        let has_all = hosts.len() == replicas.len() && replicas.iter().all(|replica| hosts.contains(&replica.address));
+        let wanted = if self.wire.world.has_one_replica_per_sidecar() { 1 } else { replicas.len() };
+        let listed = replicas.iter().filter(|replica| hosts.contains(&replica.address)).count();
+        let has_all = hosts.len() == wanted && listed == wanted;
         has_all && Arc::strong_count(&self.streams) - 1 == STREAMS_PER_HOST * hosts.len()
+    }
+
+    /// A request that comes from the address of this sidecar's pod.
+    fn request<T>(&self, message: T) -> Request<T> {
+        let (mut request, pod) = (Request::new(message), u8::try_from(self.wire.from.ordinal).expect("small"));
+        request.extensions_mut().insert(Peer::anonymous(([10, 1, 0, pod], 1).into()));
+        request
     }
 
     async fn run(self: Arc<Self>) {
@@ -127,8 +137,9 @@ impl Sidecar {
         if let Some(mut last) = last {
             last.recv().await;
         }
-        let watch = |parts: Parts, _| async {
-            SchedulerClient::new(SchedulerServer::new(parts.sidecars)).watch_hosts(WatchHostsRequest {}).await
+        let watch = |parts: Parts, _| {
+            let request = self.request(WatchHostsRequest {});
+            async { SchedulerClient::new(SchedulerServer::new(parts.sidecars)).watch_hosts(request).await }
         };
         loop {
             if let Ok(to) = self.wire.dial(SERVICE).await
@@ -152,8 +163,9 @@ impl Sidecar {
         let (requests, queue) = mpsc::channel(1000);
         let send = |request| drop(requests.try_send(WatchJobsRequest { watch_job_request_type: Some(request) }));
         send(WatchJobRequestType::Initial(initial()));
-        let watch = |parts: Parts, queue| async {
-            SchedulerClient::new(SchedulerServer::new(parts.sidecars)).watch_jobs(queue).await
+        let watch = |parts: Parts, queue| {
+            let request = self.request(queue);
+            async { SchedulerClient::new(SchedulerServer::new(parts.sidecars)).watch_jobs(request).await }
         };
         let mut deliveries = self.wire.open(&self.wire.dial(host).await?, queue, watch).await?;
         let (open, mut calls) = (self.streams.clone(), FuturesUnordered::new());

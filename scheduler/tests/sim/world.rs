@@ -72,6 +72,11 @@ impl World {
         self.fixed((what, self.start.elapsed()), range)
     }
 
+    /// Whether the replicas of this run have `--one-replica-per-sidecar`.
+    pub fn has_one_replica_per_sidecar(&self) -> bool {
+        self.fixed("one replica per sidecar", 0..3) == 0
+    }
+
     pub fn index(&self, what: impl Hash, count: usize) -> usize {
         self.draw(what, 0..count as u64).try_into().expect("it is below the count")
     }

@@ -111,6 +111,9 @@ set only if its value is not the default.
 {{- if not $values.serveBacklog }}
 - "--serve-backlog=false"
 {{- end }}
+{{- if $values.oneReplicaPerSidecar }}
+- "--one-replica-per-sidecar=true"
+{{- end }}
 {{- if $values.raiseFormat }}
 - "--raise-format=true"
 {{- end }}

@@ -83,6 +83,12 @@ impl HostList {
         self.offers().find_map(|(_, offer)| offer.address.as_ref())
     }
 
+    /// The address that sidecars report their actor types to whenever the scheduler places actors. `None` if no replica
+    /// has `--placement-enabled`.
+    pub fn placement_address(&self) -> Option<&Arc<str>> {
+        self.shared_address().or_else(|| self.offers().next().map(|(first, _)| first))
+    }
+
     /// Returns the placement protocols for which the replica at `address`, whose offer is `own`, may accept streams.
     pub fn gate(&self, address: &str, own: &Offer) -> Gate {
         let serves = own.state == OfferState::Serving && !self.has(OfferState::Yielded);

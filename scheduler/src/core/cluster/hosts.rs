@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use proto::scheduler::v1::Host;
 
+use super::assignment::Assignment;
 use super::authority::{Addresses, Authority, HostList, Listed, OfferState};
 
 /// The grace period: how long the leader waits for a replica whose connection was lost before it counts as gone.
@@ -42,6 +43,8 @@ pub struct SentHosts {
     /// and 1.18.12. `None` for clients that do not use grpc-go.
     may_be_1_19: Option<bool>,
     namespace: Option<Arc<str>>,
+    /// The choice of the sidecar's one replica. `None` if it gets all replicas.
+    assignment: Option<Assignment>,
     last: Vec<Host>,
     /// The generation of each replica in the last list, which changes when it restarts. Empty unless `needs_repeats` is
     /// set.
@@ -53,7 +56,13 @@ impl SentHosts {
     /// one.
     pub fn new(user_agent: &str, namespace: Option<Arc<str>>) -> Self {
         let (needs_repeats, may_be_1_19) = (needs_repeats(user_agent), grpc_go(user_agent).map(|minor| minor >= 83));
-        Self { needs_repeats, may_be_1_19, namespace, last: Vec::new(), generations: Vec::new() }
+        Self { needs_repeats, may_be_1_19, namespace, assignment: None, last: Vec::new(), generations: Vec::new() }
+    }
+
+    /// With an `assignment`, the lists name only the replica that it chooses, and the address for actor placement.
+    #[must_use]
+    pub fn assigned_by(self, assignment: Option<Assignment>) -> Self {
+        Self { assignment, ..self }
     }
 
     /// Returns the hosts to send to the sidecar for the current `list`, or `None` if no message is needed.
@@ -67,8 +76,8 @@ impl SentHosts {
             return None;
         }
         let hosts = self.hosts(list);
-        let generations =
-            list.replicas.values().map(|replica| replica.generation).filter(|_| self.needs_repeats).collect();
+        let named = hosts.iter().filter_map(|host| list.replicas.get(&*host.address));
+        let generations = named.map(|replica| replica.generation).filter(|_| self.needs_repeats).collect();
         let has_same_addresses = hosts.iter().map(|host| &host.address).eq(self.last.iter().map(|host| &host.address));
         if generations == self.generations && (hosts == self.last || (seems_older && has_same_addresses)) {
             return None;
@@ -77,14 +86,18 @@ impl SentHosts {
         (!self.last.is_empty()).then(|| self.last.clone())
     }
 
-    fn hosts(&self, list: &HostList) -> Vec<Host> {
+    fn hosts(&mut self, list: &HostList) -> Vec<Host> {
         // Sidecars before 1.19 ignore who places actors, but would reconnect whenever that changes in the list.
         let reads_authority = self.may_be_1_19 != Some(false);
         let authority = if reads_authority { list.authority(self.namespace.as_deref()) } else { Authority::Ring };
-        let replicas = list.replicas.iter().map(|(address, replica)| (address, replica.offer.state != OfferState::Off));
-        // The shared address stays listed no matter who places actors, because any change of the addresses makes
+        // The address for placement stays listed no matter who places actors, because any change of the addresses makes
         // sidecars cancel their running jobs.
-        let shared = list.shared_address().filter(|address| reads_authority && !list.replicas.contains_key(*address));
+        let placing = list.placement_address().filter(|_| reads_authority);
+        let shared = placing.filter(|address| !list.replicas.contains_key(*address));
+        let assigned = self.assignment.as_mut().and_then(|assignment| assignment.update(&list.replicas));
+        let is_named = |address| assigned.is_none_or(|assigned| assigned == address) || placing == Some(address);
+        let replicas = list.replicas.iter().filter(|(address, _)| is_named(*address));
+        let replicas = replicas.map(|(address, replica)| (address, replica.offer.state != OfferState::Off));
         let host = |(address, has_flag): (&Arc<str>, bool)| Host {
             address: address.to_string(),
             leader: authority == Authority::Scheduler(Some(address)),
@@ -255,18 +268,48 @@ mod tests {
         assert_eq!(messages("grpc-go/1.82.1"), [0, 1, 0, 2]);
     }
 
+    /// The list of a sidecar whose replica is `b`, because `a` sends its lists.
+    fn with_one_replica(user_agent: &str) -> SentHosts {
+        SentHosts::new(user_agent, Some("ns".into())).assigned_by(Some(Assignment::new(0, Some("a".into()))))
+    }
+
+    #[test]
+    fn a_sidecar_with_one_replica_gets_the_same_list_again_only_when_that_one_has_restarted() {
+        let mut sent = with_one_replica("grpc-go/1.73.0");
+        let messages = [[1, 1], [2, 1], [2, 2]].map(|[a, b]| {
+            let replicas = [("a".into(), listed(a)), ("b".into(), listed(b))].into();
+            sent.next(&HostList { replicas, ..HostList::default() }, false).map_or(0, |hosts| hosts.len())
+        });
+        assert_eq!(messages, [1, 0, 1]);
+    }
+
+    #[test]
+    fn a_sidecar_of_1_19_with_one_replica_is_still_told_who_places_actors() {
+        let hosts = |user_agent, shared: Option<&str>| {
+            let offer = Offer { state: OfferState::Serving, address: shared.map(Into::into) };
+            let replicas = ["a", "b"].map(|address| (address.into(), Listed { generation: 1, offer: offer.clone() }));
+            let list = HostList { replicas: replicas.into(), ..HostList::default() };
+            show(with_one_replica(user_agent).next(&list, false))
+        };
+        assert_eq!(hosts("grpc-go/1.83.2", Some("any")), "b+ any+!");
+        assert_eq!(hosts("grpc-go/1.83.2", None), "a+! b+");
+        assert_eq!([Some("any"), None].map(|shared| hosts("grpc-go/1.82.1", shared)), ["b", "b"]);
+    }
+
+    /// `+` marks a host that can place actors, and `!` the one to report to.
+    fn show(hosts: Option<Vec<Host>>) -> String {
+        let mark = |is_set, mark| if is_set { mark } else { "" };
+        let show = |h: Host| [&h.address, mark(h.scheduler_placement_enabled, "+"), mark(h.leader, "!")].concat();
+        hosts.unwrap_or_default().into_iter().map(show).collect::<Vec<_>>().join(" ")
+    }
+
     #[test]
     fn only_sidecars_of_1_19_are_told_who_places_actors() {
         let messages = |user_agent| {
             let mut sent = SentHosts::new(user_agent, Some("ns".into()));
             [OfferState::Waiting, OfferState::Serving, OfferState::Yielded].map(|state| {
                 let replica = Listed { generation: 1, offer: Offer { state, address: Some("any".into()) } };
-                let hosts =
-                    sent.next(&HostList { replicas: [("a".into(), replica)].into(), ..HostList::default() }, false);
-                let mark = |is_set, mark| if is_set { mark } else { "" };
-                let show =
-                    |h: Host| [&h.address, mark(h.scheduler_placement_enabled, "+"), mark(h.leader, "!")].concat();
-                hosts.unwrap_or_default().into_iter().map(show).collect::<Vec<_>>().join(" ")
+                show(sent.next(&HostList { replicas: [("a".into(), replica)].into(), ..HostList::default() }, false))
             })
         };
         assert_eq!(messages("grpc-go/1.83.2"), ["a+ any+", "a+ any+!", "a any"]);
