@@ -7,9 +7,11 @@
 //! | `pod` | its identity, its way to connect, and the count of those that are served |
 //! | `load` | the processes that run the sidecars |
 //! | `daprd` | compares a simulated sidecar with a real one |
+//! | `audit` | counts requests to the API server |
 //! | `run` | one measurement of one side |
 //! | `rows`, `picture` | the tables; memory against sidecars as SVG |
 
+mod audit;
 mod control_plane;
 mod daprd;
 mod jobs;
@@ -34,13 +36,19 @@ use crate::load::allow_files;
 use crate::minimal_cluster::Cluster;
 use crate::operator::objects::team_objects;
 use crate::pods;
-use crate::report::{Report, grouped};
+use crate::report::{Report, Runs, grouped};
+use crate::scheduler::replicas::COUNT;
 use crate::scheduler::sidecar::STREAMS;
-use crate::sides::{Comparison, Programs, SIDES};
-use control_plane::SERVICES;
+use crate::sides::{Comparison, Programs, SIDES, Side};
+use audit::AuditLog;
+use control_plane::{SERVICES, Schedulers};
 pub use load::run_load;
 use pod::{PER_NAMESPACE, Pod};
-use run::Setup;
+use rows::Measured;
+use run::{Run, Setup};
+
+/// The number of schedulers whose memory is compared with that of three.
+const MORE_SCHEDULERS: usize = 5;
 
 #[derive(Debug, Clone, Args)]
 pub struct Options {
@@ -53,6 +61,9 @@ pub struct Options {
     /// For how long the idle control plane is measured.
     #[arg(long, value_name = "SECONDS", default_value_t = 20, value_parser = clap::value_parser!(u64).range(1..))]
     pub idle_time: u64,
+    /// For how long the requests of each idle side to the API server are counted, with up to 100 sidecars; 0 skips that.
+    #[arg(long, value_name = "MINUTES", default_value_t = 10)]
+    pub requests_time: u64,
     /// Runs of each side that also restart each service.
     #[arg(long, value_name = "TIMES", default_value_t = 1)]
     pub restarts: usize,
@@ -73,31 +84,62 @@ pub fn run(comparison: &Comparison, options: &Options) -> Result<()> {
         allow_files(size.saturating_mul(job_streams + 2))?;
     }
     let build = if options.ours_only { Programs::build_ours } else { Programs::build };
-    let mut cluster = Cluster::start(&build(comparison.binaries.as_deref(), &SERVICES)?)?;
+    let audit = AuditLog::new()?;
+    let mut cluster = Cluster::with_flags(&build(comparison.binaries.as_deref(), &SERVICES)?, &audit.flags())?;
     // Each side has its own.
     cluster.sentry.kill();
     cluster.create([webhook_configuration()])?;
-    daprd::compare(&cluster, job_streams)?;
+    let schedulers = Schedulers { replicas: COUNT, one_per_sidecar: false, job_streams };
+    let one_per_sidecar = Schedulers { one_per_sidecar: true, ..schedulers };
+    daprd::compare(&cluster, &[schedulers, one_per_sidecar])?;
     let mut report = Report::new("fleet");
     report.is_ours_only = options.ours_only;
-    let (mut pods, mut results) = (Vec::new(), Vec::new());
+    let (mut pods, mut results, idle) = (Vec::new(), Vec::new(), Duration::from_secs(options.idle_time));
     for size in sizes {
         pods.extend(grow(&cluster, pods.len()..size)?);
-        let setup = Setup { cluster: &cluster, pods: &pods, job_streams, idle: Duration::from_secs(options.idle_time) };
-        let mut turns = [0; 2];
-        let runs = report.measure(&format!("{} sidecars", grouped(size)), &SIDES, comparison.repeat, |side| {
-            turns[side.index()] += 1;
-            setup.measure(side, size > 0 && turns[side.index()] <= options.restarts)
-        });
-        report.expect_no("connections lost by idle sidecars", &runs, |run| run.idle.lost);
-        rows::add(&mut report, size, &runs);
-        results.push((size, runs));
+        let setup = Setup { cluster: &cluster, audit: &audit, pods: &pods, schedulers, idle };
+        let (repeat, restarts) = (comparison.repeat, options.restarts);
+        let defaults = measure(&mut report, setup, &SIDES, repeat, restarts);
+        let setup = Setup { schedulers: one_per_sidecar, ..setup };
+        let one_replica = measure(&mut report, setup, &[Side::Ours], repeat, restarts);
+        rows::add(&mut report, size, &defaults);
+        rows::add_one_replica(&mut report, &defaults, &one_replica.0[Side::Ours.index()]);
+        results.push(Measured { size, defaults, one_replica });
+    }
+    if let [Measured { size: 0, one_replica: empty, .. }, .., Measured { one_replica: full, .. }] = &results[..] {
+        let schedulers = Schedulers { replicas: MORE_SCHEDULERS, ..one_per_sidecar };
+        let setup = Setup { cluster: &cluster, audit: &audit, pods: &pods, schedulers, idle };
+        let [more_empty, more_full] =
+            [Setup { pods: &[], ..setup }, setup].map(|setup| measure(&mut report, setup, &[Side::Ours], 1, 0));
+        rows::add_share(&mut report, COUNT, full, empty);
+        rows::add_share(&mut report, MORE_SCHEDULERS, &more_full, &more_empty);
+    }
+    if options.requests_time > 0 {
+        let (pods, idle) = (&pods[..pods.len().min(2 * PER_NAMESPACE)], Duration::from_mins(options.requests_time));
+        let runs =
+            measure(&mut report, Setup { cluster: &cluster, audit: &audit, pods, schedulers, idle }, &SIDES, 1, 0);
+        rows::add_requests(&mut report, options.requests_time, &runs);
     }
     println!("\n{}", rows::sizing(&results));
     report.finish()?;
     let Some(file) = &options.picture else { return Ok(()) };
-    let memory: Vec<_> = results.iter().map(|(size, runs)| (*size, runs.medians(run::Run::memory))).collect();
-    std::fs::write(file, picture::draw(&memory)).with_context(|| format!("write {}", file.display()))
+    let memory = |Measured { size, defaults, one_replica }: &Measured| {
+        let ([upstream, ours], [_, with_one]) = (defaults.medians(Run::memory), one_replica.medians(Run::memory));
+        (*size, [upstream, ours, with_one])
+    };
+    let picture = picture::draw(&results.iter().map(memory).collect::<Vec<_>>());
+    std::fs::write(file, picture).with_context(|| format!("write {}", file.display()))
+}
+
+/// Measures each side `repeat` times. The first `restarts` runs of a side with sidecars also restart the services.
+fn measure(report: &mut Report, setup: Setup<'_>, sides: &[Side], repeat: usize, restarts: usize) -> Runs<Run> {
+    let (size, mut turns) = (setup.pods.len(), [0; 2]);
+    let runs = report.measure(&format!("{} sidecars, {:?}", grouped(size), setup.schedulers), sides, repeat, |side| {
+        turns[side.index()] += 1;
+        setup.measure(side, size > 0 && turns[side.index()] <= restarts)
+    });
+    report.expect_no("connections lost by idle sidecars", &runs, |run| run.idle.lost);
+    runs
 }
 
 /// Creates the pods with these numbers, and their namespaces with resources.

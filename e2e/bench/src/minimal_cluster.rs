@@ -42,7 +42,12 @@ pub struct Cluster {
 impl Cluster {
     /// Starts everything except the measured services, and creates the namespaces of the applications.
     pub fn start(programs: &Programs) -> Result<Self> {
-        let api = TemporaryApiServer::start(testkit::free_port)?;
+        Self::with_flags(programs, &[])
+    }
+
+    /// Like [`Self::start`], with further flags of the API server.
+    pub fn with_flags(programs: &Programs, flags: &[String]) -> Result<Self> {
+        let api = TemporaryApiServer::with_flags(testkit::free_port, flags)?;
         apply_crds(&api.admin)?;
         let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
         let client = runtime.block_on(api.admin.connect())?;

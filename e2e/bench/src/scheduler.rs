@@ -62,7 +62,9 @@ const STEADY_JOBS: usize = 2500;
 const STOPPED: i32 = 130;
 
 pub fn run(comparison: &Comparison, options: &Options) -> Result<()> {
-    let has_workflows = [Part::Workflows, Part::SlowWorkflows, Part::Soak].into_iter().any(|part| options.has(part));
+    let has_workflows = [Part::Workflows, Part::SlowWorkflows, Part::FirstWorkflows, Part::Soak]
+        .into_iter()
+        .any(|part| options.has(part));
     let services: &[&str] = if has_workflows { &["scheduler", "placement"] } else { &["scheduler"] };
     let build = if options.ours_only { Programs::build_ours } else { Programs::build };
     let programs = build(comparison.binaries.as_deref(), services)?;
@@ -84,6 +86,11 @@ pub fn run(comparison: &Comparison, options: &Options) -> Result<()> {
             let runs = report.measure("workflows", &SIDES, 1, |side| measure(&setup, side));
             let alone = report.measure("workflows with one replica", &[Side::Ours], 1, |side| measure(&single, side));
             rows::workflows(&mut report, disk, &runs, &alone);
+        }
+        if options.has(Part::FirstWorkflows) {
+            let measure = |side| finish(LIMIT, application.first_workflows(&setup, side));
+            let runs = report.measure("first workflows", &SIDES, comparison.repeat, measure);
+            rows::first_workflows(&mut report, &runs);
         }
     }
     if options.has(Part::Deliveries) || options.has(Part::Outages) {

@@ -7,6 +7,9 @@
 // is over. The sidecar answers the wait as soon as the workflow has ended; nothing polls. The answer has the number of
 // workflows, the time until the last one ended, and the median of their durations. With purge=true, each workflow is
 // purged after its end.
+//
+// With --first-after=10ms, the program instead runs one workflow so long after it has started the worker, prints its
+// duration in seconds, and ends.
 package main
 
 import (
@@ -51,13 +54,23 @@ type outcome struct {
 func main() {
 	listen := flag.String("listen", "", "address of the HTTP server")
 	sidecar := flag.String("sidecar", "", "address of the sidecar's gRPC server")
+	firstAfter := flag.Duration("first-after", 0, "run only one workflow, this long after the start of the worker")
 	flag.Parse()
-	if *listen == "" || *sidecar == "" {
-		log.Fatal("--listen and --sidecar are required")
+	if (*listen == "" && *firstAfter == 0) || *sidecar == "" {
+		log.Fatal("--sidecar is required, and either --listen or --first-after")
 	}
 	client, err := startWorker(*sidecar)
 	if err != nil {
 		log.Fatal(err)
+	}
+	if *firstAfter > 0 {
+		time.Sleep(*firstAfter)
+		result, err := runMany(context.Background(), client, 1, 0, false)
+		if err != nil {
+			log.Fatal(err)
+		}
+		fmt.Println(result.Took)
+		return
 	}
 	http.HandleFunc("GET /healthz", func(http.ResponseWriter, *http.Request) {})
 	http.HandleFunc("GET /run", func(w http.ResponseWriter, r *http.Request) {

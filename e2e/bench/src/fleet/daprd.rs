@@ -7,7 +7,7 @@ use cluster::control_plane::helm::NAMESPACE as CONTROL_PLANE;
 use programs::progress::say;
 use serde_json::json;
 
-use super::control_plane::ControlPlane;
+use super::control_plane::{ControlPlane, Schedulers};
 use super::load::Load;
 use super::pod::{Addresses, Pod};
 use crate::minimal_cluster::Cluster;
@@ -30,22 +30,25 @@ const STEADY: Duration = Duration::from_secs(3);
 const TIMEOUT: Duration = Duration::from_mins(1);
 const POLL: Duration = Duration::from_millis(200);
 
-pub fn compare(cluster: &Cluster, job_streams: usize) -> Result<()> {
+/// Compares them with each of these settings.
+pub fn compare(cluster: &Cluster, settings: &[Schedulers]) -> Result<()> {
     let application = Application::build()?;
     cluster.create_namespaces([NAMESPACE.into()])?;
     cluster.create([pods::stored(0, NAMESPACE, true), state_store()])?;
     let pod = Pod::in_cluster(cluster, 0, NAMESPACE.into())?;
-    let real = {
-        let plane = ControlPlane::start(cluster, Side::Ours)?;
-        let daprd = start(&application, &pod, &plane.addresses(), job_streams)?;
-        let _worker = start_worker(&application.worker, &daprd)?;
-        steady_gauges(&plane).with_context(|| daprd.log_tail())?
-    };
-    let plane = ControlPlane::start(cluster, Side::Ours)?;
-    let mut load = Load::start(&[pod], &plane.addresses(), job_streams)?;
-    let simulated = steady_gauges(&plane).with_context(|| format!("{:?}", load.tally()))?;
-    ensure!(simulated == real, "a simulated sidecar has {simulated:?}, but daprd has {real:?}");
-    say(format!("a simulated sidecar connects as daprd does: {real:?}"));
+    for &schedulers in settings {
+        let real = {
+            let plane = ControlPlane::start(cluster, Side::Ours, schedulers)?;
+            let daprd = start(&application, &pod, &plane.addresses(), schedulers.job_streams)?;
+            let _worker = start_worker(&application.worker, &daprd)?;
+            steady_gauges(&plane).with_context(|| daprd.log_tail())?
+        };
+        let plane = ControlPlane::start(cluster, Side::Ours, schedulers)?;
+        let mut load = Load::start(std::slice::from_ref(&pod), &plane.addresses(), schedulers)?;
+        let simulated = steady_gauges(&plane).with_context(|| format!("{:?}", load.tally()))?;
+        ensure!(simulated == real, "a simulated sidecar has {simulated:?}, but daprd has {real:?}");
+        say(format!("a simulated sidecar connects as daprd does: {real:?}"));
+    }
     Ok(())
 }
 

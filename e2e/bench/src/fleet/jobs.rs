@@ -1,4 +1,4 @@
-//! The connections of a simulated sidecar to the scheduler: one for the list of replicas, and to each replica one for
+//! The connections of a simulated sidecar to the scheduler: one for the list of replicas, and to each listed replica one for
 //! calls and one for each stream of jobs.
 
 use std::cell::RefCell;
@@ -42,7 +42,7 @@ impl Jobs {
     }
 
     /// Like daprd, requests the list anew when it changes, and replaces all other connections with each answer.
-    pub async fn follow_hosts(self: Rc<Self>, scheduler: SocketAddr) -> Infallible {
+    pub async fn follow_hosts(self: Rc<Self>, schedulers: Vec<SocketAddr>) -> Infallible {
         let connections = RefCell::new(JoinSet::new());
         let follow = async |mut requests| {
             let (response, mut body) = grpc::call(&mut requests, WATCH_HOSTS, &[USER_AGENT]).await?;
@@ -53,7 +53,7 @@ impl Jobs {
             lists.next().await
         };
         loop {
-            self.pod.persist(scheduler, &self.tls, &follow).await;
+            self.pod.persist(&schedulers, &self.tls, &follow).await;
         }
     }
 
@@ -68,7 +68,7 @@ impl Jobs {
                         let _served = Served::new(Need::Connection);
                         if is_stream { jobs.answer(requests).await } else { jobs.call(requests, schedules).await }
                     };
-                    jobs.pod.persist(replica, &jobs.tls, converse).await
+                    jobs.pod.persist(&[replica], &jobs.tls, converse).await
                 });
             }
         }

@@ -13,10 +13,10 @@ use programs::progress::say;
 use serde::{Deserialize, Serialize};
 use tokio::task::LocalSet;
 
+use super::control_plane::Schedulers;
 use super::pod::{Addresses, Need, Pod, Tally, tally};
 use super::sidecar;
 use crate::load::{allow_files, load_runtime};
-use crate::scheduler::replicas::COUNT;
 use crate::tls;
 
 /// Open files of one process.
@@ -42,8 +42,8 @@ pub struct Load {
 }
 
 impl Load {
-    pub fn start(pods: &[Pod], addresses: &Addresses, job_streams: usize) -> Result<Self> {
-        let connections = COUNT * (job_streams + 1);
+    pub fn start(pods: &[Pod], addresses: &Addresses, schedulers: Schedulers) -> Result<Self> {
+        let (connections, job_streams) = (schedulers.connections(), schedulers.job_streams);
         let mut load = Self { processes: Vec::new(), complete: [pods.len(); 4] };
         load.complete[Need::Connection as usize] *= connections;
         for part in pods.chunks(FILES.div_ceil(connections + OTHER_FILES)) {
@@ -72,6 +72,12 @@ impl Load {
         let complete = self.complete;
         let is_served = self.wait_for(|served| served == complete)?;
         Ok(if is_served { started.elapsed().as_secs_f64() } else { f64::INFINITY })
+    }
+
+    /// Whether some sidecar notices in time that it is no longer served.
+    pub fn until_disturbed(&mut self) -> Result<bool> {
+        let complete = self.complete;
+        self.wait_for(|served| served != complete)
     }
 
     /// Whether [`Tally::served`] meets the condition in time.

@@ -1,24 +1,25 @@
 //! Draws the memory of both control planes against the number of sidecars, as SVG.
 
 use crate::quantiles::count_of;
-use crate::report::{Figures, Unit, grouped};
+use crate::report::{Unit, grouped};
 
 /// The plot within the picture of 720 × 340.
 const LEFT: f64 = 90.0;
-const WIDTH: f64 = 500.0;
+const WIDTH: f64 = 440.0;
 const BOTTOM: f64 = 280.0;
 const HEIGHT: f64 = 220.0;
 const MIB: f64 = 1_048_576.0;
-/// In the order of [`Figures`].
-const LINES: [(&str, &str); 2] = [("upstream", "#b45309"), ("this project", "#1d4ed8")];
+/// The name and the colour of each line.
+const LINES: [(&str, &str); 3] =
+    [("upstream", "#b45309"), ("this project", "#1d4ed8"), ("with oneReplicaPerSidecar", "#047857")];
 const INK: &str = "#333";
 
 fn text(x: f64, y: f64, anchor: &str, colour: &str, words: &str) -> String {
     format!(r#"<text x="{x:.0}" y="{y:.0}" text-anchor="{anchor}" fill="{colour}">{words}</text>"#)
 }
 
-/// `memory`: bytes, by ascending numbers of sidecars.
-pub fn draw(memory: &[(usize, Figures)]) -> String {
+/// `memory`: the bytes of each of the [`LINES`], by ascending numbers of sidecars.
+pub fn draw(memory: &[(usize, [Option<f64>; 3])]) -> String {
     let highest = memory.iter().flat_map(|(_, bytes)| *bytes).flatten().fold(MIB, f64::max);
     let widest = count_of(memory.last().map_or(1, |(size, _)| (*size).max(1)) as u64);
     let x = |size: usize| LEFT + WIDTH * count_of(size as u64) / widest;
@@ -56,7 +57,8 @@ mod tests {
 
     #[test]
     fn both_axes_are_linear_and_begin_at_zero() {
-        let picture = draw(&[(1000, [Some(200.0 * MIB), None]), (4000, [Some(400.0 * MIB), Some(100.0 * MIB)])]);
-        assert!(picture.contains(r#"points="215,170 590,60""#) && picture.contains(r#"points="590,225""#), "{picture}");
+        let picture =
+            draw(&[(1000, [Some(200.0 * MIB), None, None]), (4000, [Some(400.0 * MIB), Some(100.0 * MIB), None])]);
+        assert!(picture.contains(r#"points="200,170 530,60""#) && picture.contains(r#"points="530,225""#), "{picture}");
     }
 }

@@ -98,15 +98,16 @@ impl Pod {
         pods::app(self.number)
     }
 
-    /// Has `conversation` on one new connection after another, until it succeeds.
+    /// Has `conversation` on one new connection after another, until it succeeds. Each goes to any of the `servers`.
     pub async fn persist<T>(
         &self,
-        server: SocketAddr,
+        servers: &[SocketAddr],
         tls: &Arc<ClientConfig>,
         conversation: impl AsyncFn(SendRequest<Bytes>) -> Result<T>,
     ) -> T {
         let mut backoff = FIRST_BACKOFF;
         loop {
+            let server = servers[rand::random_range(..servers.len())];
             let turn = HANDSHAKES.acquire().await;
             let dialled = Box::pin(pods::dial_tls(self.number, server, Arc::clone(tls))).await;
             drop(turn);

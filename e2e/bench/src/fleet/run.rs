@@ -9,7 +9,8 @@ use futures::future::try_join_all;
 use programs::progress::say;
 use tokio::time::timeout;
 
-use super::control_plane::{ControlPlane, SERVICES};
+use super::audit::AuditLog;
+use super::control_plane::{ControlPlane, SCHEDULER, SERVICES, Schedulers};
 use super::load::{Load, PATIENCE};
 use super::pod::{Need, Pod};
 use super::sidecar::certify;
@@ -26,10 +27,12 @@ const CALM: Duration = Duration::from_secs(5);
 /// Time limit until all sidecars have a new certificate.
 pub const CERTIFYING: Duration = Duration::from_secs(40);
 
+#[derive(Clone, Copy)]
 pub struct Setup<'a> {
     pub cluster: &'a Cluster,
+    pub audit: &'a AuditLog,
     pub pods: &'a [Pod],
-    pub job_streams: usize,
+    pub schedulers: Schedulers,
     pub idle: Duration,
 }
 
@@ -44,15 +47,20 @@ pub struct Run {
     /// The highest peak of a replica, until the end of the run.
     pub peaks: [f64; 5],
     pub restarts: Option<[f64; 5]>,
+    /// From the loss of one scheduler until all sidecars are served by the others. Measured only with one replica for each
+    /// sidecar, together with the restarts.
+    pub loss: Option<f64>,
 }
 
 #[derive(Debug, Clone, Copy)]
 pub struct Idle {
     pub memory: [f64; 5],
+    /// The memory of the scheduler's largest replica.
+    pub largest_scheduler: f64,
     /// Seconds of CPU time per second.
     pub cpu: [f64; 5],
-    /// Requests to the API server per minute.
-    pub requests: f64,
+    /// Requests to the API server, without watches and leases.
+    pub requests: usize,
     /// Connections that ended, or could not be opened.
     pub lost: usize,
 }
@@ -66,9 +74,9 @@ impl Run {
 impl Setup<'_> {
     pub fn measure(&self, side: Side, with_restarts: bool) -> Result<Run> {
         let (before, started) = (self.cluster.requests()?, Instant::now());
-        let mut plane = ControlPlane::start(self.cluster, side)?;
+        let mut plane = ControlPlane::start(self.cluster, side, self.schedulers)?;
         review_pods(&plane, self.pods.len())?;
-        let mut load = Load::start(self.pods, &plane.addresses(), self.job_streams)?;
+        let mut load = Load::start(self.pods, &plane.addresses(), self.schedulers)?;
         let start = load.until_served(started)?;
         ensure!(start.is_finite(), "not all sidecars were served within {PATIENCE:?}");
         let start_cpu = plane.usages()?.iter().map(|usage| usage.cpu.as_secs_f64()).sum();
@@ -85,11 +93,17 @@ impl Setup<'_> {
             side == Side::Upstream || restarts.iter().flatten().all(|time| time.is_finite()),
             "restarts: {restarts:?}"
         );
-        let last = plane.usages()?;
-        let peaks = std::array::from_fn(|service| first[service].peak.max(last[service].peak));
+        let loses = with_restarts && self.schedulers.one_per_sidecar;
+        let before_loss = plane.usages()?;
+        let loss = loses.then(|| lose_scheduler(&mut plane, &mut load)).transpose()?;
+        let mut peaks = std::array::from_fn(|service| first[service].peak.max(before_loss[service].peak));
+        // The first replica may be the lost one.
+        for scheduler in plane.replicas("scheduler").skip(1) {
+            peaks[SCHEDULER] = scheduler.usage()?.peak.max(peaks[SCHEDULER]);
+        }
         // Before the sidecars, so that it need not handle their ends.
         drop(plane);
-        Ok(Run { start, start_cpu, start_requests, idle, peaks, restarts })
+        Ok(Run { start, start_cpu, start_requests, idle, peaks, restarts, loss })
     }
 
     /// Our operator writes the status of resources for a while after sidecars have come.
@@ -106,14 +120,15 @@ impl Setup<'_> {
     }
 
     fn idle(&self, plane: &ControlPlane, load: &mut Load) -> Result<Idle> {
-        let (requests, failures, before) = (self.cluster.requests()?, load.tally()?.failures, plane.usages()?);
+        let (requests, failures, before) = (self.audit.requests()?, load.tally()?.failures, plane.usages()?);
         sleep(self.idle);
         let after = plane.usages()?;
+        let schedulers = plane.replicas("scheduler").map(Server::usage).collect::<Result<Vec<_>>>()?;
         Ok(Idle {
+            largest_scheduler: schedulers.iter().map(|usage| usage.rss).fold(0.0, f64::max),
             memory: after.map(|usage| usage.rss),
             cpu: std::array::from_fn(|at| after[at].cpu.saturating_sub(before[at].cpu).div_duration_f64(self.idle)),
-            // One of them asks for their number.
-            requests: (self.cluster.requests()? - requests - 1.0) * Duration::from_mins(1).div_duration_f64(self.idle),
+            requests: self.audit.requests()? - requests,
             lost: load.tally()?.failures - failures,
         })
     }
@@ -143,6 +158,16 @@ impl Setup<'_> {
         let in_time = load_runtime()?.block_on(async { timeout(CERTIFYING, all).await });
         in_time.map_or(Ok(f64::INFINITY), |certified| certified.map(|_| started.elapsed().as_secs_f64()))
     }
+}
+
+/// Kills the first scheduler, and returns the seconds until the others serve its sidecars.
+fn lose_scheduler(plane: &mut ControlPlane, load: &mut Load) -> Result<f64> {
+    let started = Instant::now();
+    plane.replicas_mut("scheduler").take(1).for_each(Server::kill);
+    ensure!(load.until_disturbed()?, "no sidecar has used the lost scheduler");
+    let time = load.until_served(started)?;
+    ensure!(time.is_finite(), "the sidecars of a lost scheduler are not served by the others");
+    Ok(time)
 }
 
 fn review_pods(plane: &ControlPlane, count: usize) -> Result<()> {

@@ -34,8 +34,7 @@ pub fn start(pod: Pod, addresses: &Addresses, job_streams: usize) -> Result<()> 
     let tls = tls::with_identity(&pod.identity)?;
     spawn_local(watch_resources(pod.clone(), addresses.operator, Arc::clone(&tls)));
     spawn_local(host_actors(pod.clone(), addresses.placement, Arc::clone(&tls)));
-    let scheduler = addresses.schedulers[pod.number % addresses.schedulers.len()];
-    spawn_local(Jobs::new(pod, tls, job_streams).follow_hosts(scheduler));
+    spawn_local(Jobs::new(pod, tls, job_streams).follow_hosts(addresses.schedulers.clone()));
     Ok(())
 }
 
@@ -44,7 +43,7 @@ pub async fn certify(pod: &Pod, sentry: SocketAddr) -> Result<()> {
     let sign = async |mut requests| {
         timeout(REQUEST_LIMIT, grpc::unary(&mut requests, METHOD, &[USER_AGENT], &request)).await?
     };
-    let signed = SignCertificateResponse::decode(pod.persist(sentry, &tls::anonymous()?, sign).await)?;
+    let signed = SignCertificateResponse::decode(pod.persist(&[sentry], &tls::anonymous()?, sign).await)?;
     ensure!(!signed.workload_certificate.is_empty(), "sentry's answer has no certificate");
     Ok(())
 }
@@ -55,7 +54,7 @@ async fn watch_resources(pod: Pod, operator: SocketAddr, tls: Arc<ClientConfig>)
         let streams = open_streams(&mut requests, &pod.namespace, drop).await?;
         Ok(tokio::try_join!(streams, poll(requests, &pod.namespace, &phase))?.0)
     };
-    pod.persist(operator, &tls, watch).await
+    pod.persist(&[operator], &tls, watch).await
 }
 
 async fn poll(mut requests: SendRequest<Bytes>, namespace: &str, phase: &Cell<Phase>) -> Result<Infallible> {
@@ -85,5 +84,5 @@ async fn host_actors(pod: Pod, placement: SocketAddr, tls: Arc<ClientConfig>) ->
         };
         host.converse(pod.number, requests, observe).await
     };
-    pod.persist(placement, &tls, report).await
+    pod.persist(&[placement], &tls, report).await
 }

@@ -7,7 +7,7 @@ use super::replicas::COUNT;
 use super::slow_disk::{SlowDisk, TREE_DELAY};
 use super::slow_tree::SlowTree;
 use super::stored::{PATIENCE, Restart, Stored};
-use super::workflows::{AT_ONCE, Soak, Workflows};
+use super::workflows::{AT_ONCE, FirstWorkflows, STARTS, Soak, Workflows};
 use super::writes::RATE;
 use crate::cost::Cost;
 use crate::report::{Report, Runs, Unit, grouped};
@@ -28,6 +28,11 @@ pub fn workflows(report: &mut Report, disk: Option<&SlowDisk>, runs: &Runs<Workf
     add("CPU time for one workflow", Unit::Seconds, |run| run.cpu);
     add(&format!("workflows per second, {AT_ONCE} at a time"), Unit::Count, |run| run.cost.rate);
     add("CPU time per workflow", Unit::Seconds, |run| run.cost.cpu);
+}
+
+pub fn first_workflows(report: &mut Report, runs: &Runs<FirstWorkflows>) {
+    report.add(format!("first workflows that wait 2 s, of {STARTS}"), Unit::Count, runs.medians(|run| run.stalled));
+    report.add("duration of a first workflow", Unit::Seconds, runs.medians(|run| run.duration));
 }
 
 /// `jobs`: the number of jobs of every second.

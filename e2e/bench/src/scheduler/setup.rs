@@ -53,6 +53,8 @@ pub enum Part {
     Workflows,
     /// The same with 2 ms added to each fsync of the replicas.
     SlowWorkflows,
+    /// A workflow that starts right after its worker, with each side's placement.
+    FirstWorkflows,
     /// Memory of an idle replica.
     Idle,
     /// Rate and lateness of due jobs.

@@ -7,13 +7,17 @@
 //! A run has one workflow at a time, and then 32. Their rate counts until the last one has ended. The CPU time is that
 //! of all replicas; daprd and the application only share the cores with them.
 //!
+//! A first workflow begins right after its worker, in a new daprd. Only that measurement has each side's own placement.
+//!
 //! A soak has 32 at a time throughout. It purges each workflow that has ended, or daprd would keep them all in memory.
 
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, anyhow};
+use anyhow::{Context as _, Result, anyhow};
 use programs::cache::Cache;
+use programs::command::output;
 use programs::progress::say;
 use programs::upstream::{Part, V1_18};
 use serde::Deserialize;
@@ -35,6 +39,12 @@ pub const AT_ONCE: usize = 32;
 const WARM_UP: Duration = Duration::from_secs(1);
 /// The replicas delete the last reminders of a workflow after its end.
 const AFTERWARDS: Duration = Duration::from_millis(250);
+/// The number of first workflows of each side.
+pub const STARTS: usize = 24;
+/// The time from the start of a worker to its first workflow, as in the examples of Dapr's Python SDK.
+const FIRST_AFTER: &str = "10ms";
+/// A first workflow that takes this many seconds has waited until daprd gave up its call for a missing actor type.
+const STALLED: f64 = 1.5;
 /// Time between two samples of memory in a soak.
 const SAMPLE: Duration = Duration::from_secs(10);
 
@@ -68,6 +78,15 @@ pub struct Workflows {
     pub cpu: f64,
     /// Cost of concurrent workflows.
     pub cost: Cost,
+}
+
+/// Results of the first workflows of one side.
+#[derive(Debug, Clone, Copy)]
+pub struct FirstWorkflows {
+    /// How many of them have waited 2 s.
+    pub stalled: f64,
+    /// Their median duration, in seconds.
+    pub duration: f64,
 }
 
 /// Results of a soak.
@@ -105,10 +124,26 @@ impl Application {
         let placement = lead(ServerCommand::new(setup.programs.path(Side::Ours, "placement"))?)?;
         let on_disk = |command| disk.iter().fold(command, |command, disk| disk.apply(command));
         let replicas = Replicas::start_with(&setup.programs, side, setup.replicas, on_disk).await?;
-        let daprd = start_daprd(&self.daprd, &placement, &replicas)?;
+        let daprd = start_daprd(&self.daprd, NAMESPACE, &placement, &replicas)?;
         let worker = start_worker(&self.worker, &daprd)?;
         let results = compare(setup, &worker, &replicas).await;
         results.map_err(|error| anyhow!("{error:#}\nend of the log of daprd:\n{}", daprd.log_tail()))
+    }
+
+    /// Runs the first workflow in each of [`STARTS`] new sidecars.
+    pub(super) async fn first_workflows(&self, setup: &Setup<'_>, side: Side) -> Result<FirstWorkflows> {
+        let placement = lead(ServerCommand::new(setup.programs.path(side, "placement"))?)?;
+        let replicas = Replicas::start(&setup.programs, side).await?;
+        let start = |number| {
+            // In a namespace of its own, no earlier sidecar causes a round.
+            let daprd = start_daprd(&self.daprd, &format!("first-{number}"), &placement, &replicas)?;
+            let flags = [format!("--sidecar={}", daprd.address()), format!("--first-after={FIRST_AFTER}")];
+            let printed = output(Command::new(&self.worker).args(flags))?;
+            Ok(printed.lines().last().context("the worker has printed no duration")?.parse()?)
+        };
+        let times = (0..STARTS).map(start).collect::<Result<Vec<f64>>>()?;
+        let stalled = times.iter().filter(|time| **time >= STALLED).count();
+        Ok(FirstWorkflows { stalled: count_of(stalled as u64), duration: median(times) })
     }
 
     /// Runs workflows for `time` with our replicas, and samples their memory.
@@ -116,7 +151,7 @@ impl Application {
         say(format!("{}: running workflows for {time:?}", Side::Ours.name()));
         let placement = lead(ServerCommand::new(setup.programs.path(Side::Ours, "placement"))?)?;
         let replicas = Replicas::start(&setup.programs, Side::Ours).await?;
-        let daprd = start_daprd(&self.daprd, &placement, &replicas)?;
+        let daprd = start_daprd(&self.daprd, NAMESPACE, &placement, &replicas)?;
         let worker = start_worker(&self.worker, &daprd)?;
         let results = sample_memory(&worker, &replicas, time).await;
         results.map_err(|error| anyhow!("{error:#}\nend of the log of daprd:\n{}", daprd.log_tail()))
@@ -168,12 +203,12 @@ async fn run(worker: &Server, at_once: usize, time: Duration) -> Result<Outcome>
     Ok(serde_json::from_str(&worker.get(&path).await?)?)
 }
 
-fn start_daprd(program: &Path, placement: &Server, replicas: &Replicas) -> Result<Server> {
+fn start_daprd(program: &Path, namespace: &str, placement: &Server, replicas: &Replicas) -> Result<Server> {
     let command = ServerCommand::without_flags(program.into())?;
     command.write("resources/state.yaml", STATE_STORE)?;
     command.write("configuration.yaml", CONFIGURATION)?;
     let command = command
-        .variable("NAMESPACE", NAMESPACE)
+        .variable("NAMESPACE", namespace)
         .flag("--app-id=workflows")
         .flag("--config=configuration.yaml")
         .flag("--resources-path=resources")
