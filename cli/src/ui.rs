@@ -3,6 +3,7 @@
 
 mod cell;
 mod html;
+mod kept;
 mod options;
 mod pages;
 mod picture;
@@ -10,6 +11,7 @@ mod site;
 mod snapshots;
 mod table;
 mod timeline;
+mod trends;
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -73,7 +75,7 @@ pub async fn serve(cluster: Cluster, flags: &Connection, port: u16) -> Result<()
     println!("http://{}{base}", listener.local_addr()?);
     eprintln!("Open this address in a browser; whoever has it sees what you may see. Ctrl-C ends it.");
     let scope = is_narrow.then(|| cluster.namespace.clone());
-    let site = site::Site { cluster, scope, base: base.clone(), timeout: flags.timeout };
+    let site = site::Site::new(cluster, scope, base.clone(), flags.timeout);
     Ok(axum::serve(listener, guarded(pages::router(site), &base)).await?)
 }
 

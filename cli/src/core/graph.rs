@@ -1,113 +1,172 @@
 //! The data for the map of a namespace in the web UI. It shows what the resources declare: which app may use which
-//! Component, and subscribes to which topic. It also shows which of these links have had traffic, and which apps have
-//! called each other, according to the sidecars' counters.
+//! Component, and subscribes to which topic. It adds what the sidecars have counted: the traffic on these links, the
+//! calls between apps, and the peers that no resource of the namespace declares, such as actor types.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use rules::Severity;
 
-use super::facts::resource::{Resource, Survey};
-use super::health::{AppHealth, Health};
-use super::traffic::Kind;
+use super::facts::resource::Resource;
+use super::health::AppHealth;
+use super::history::History;
+use super::traffic::{Kind, Peer};
+use super::trend::Point;
+
+/// The number of `Graph::peers` from which only failing ones are added, up to twice as many.
+const PEERS: usize = 40;
 
 #[derive(Debug, Default)]
-pub struct Graph {
+pub struct Graph<'a> {
     pub components: Vec<Node>,
-    pub apps: Vec<(String, Health)>,
-    /// The calls between apps, keyed by the indexes of caller and callee in `apps`. The value is the number of
-    /// requests, the number of errors, and whether the calls fail now.
-    pub calls: BTreeMap<(usize, usize), (f64, f64, bool)>,
-    pub topics: Vec<Node>,
+    pub apps: Vec<&'a AppHealth>,
+    /// The calls between apps, keyed by the indexes of caller and callee in `apps`.
+    pub calls: BTreeMap<(usize, usize), Line>,
+    /// The topics, followed by actor types, apps that are not in `apps`, and whatever else fails.
+    pub peers: Vec<Node>,
     /// The number of apps that are left out because of the limit.
     pub more_apps: usize,
 }
 
-/// A Component or a topic on the map.
-#[derive(Debug, Default, PartialEq, Eq)]
+/// A link that has had traffic.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Line {
+    pub fails: bool,
+    /// The traffic of the latest reading, if it is known.
+    pub present: Option<Point>,
+}
+
+/// A Component, a topic or another peer of the apps on the map.
+#[derive(Debug, Default)]
 pub struct Node {
     pub name: String,
-    /// The type of a Component, or the pub/sub of a topic.
+    /// The type of a Component, the pub/sub of a topic, or the kind of another peer.
     pub detail: String,
+    /// The path segments of its web page; empty if it has none.
+    pub link: Vec<String>,
     pub has_error: bool,
     /// Whether the node comes from a resource without scopes, which applies to all apps.
     pub is_for_all: bool,
     /// The apps that get this Component or topic, as indexes into [`Graph::apps`].
     pub apps: BTreeSet<usize>,
-    /// The apps that have actually used it, by the same indexes, each with whether its requests fail now.
-    pub users: BTreeMap<usize, bool>,
+    /// The apps that have actually used it, by the same indexes.
+    pub users: BTreeMap<usize, Line>,
 }
 
-impl Graph {
+impl Line {
+    fn add(&mut self, other: Self) {
+        self.fails |= other.fails;
+        self.present = self.present.into_iter().chain(other.present).reduce(Point::with);
+    }
+}
+
+impl Node {
+    /// The node for a peer of an app in `namespace` that no resource declares.
+    fn undeclared(history: &History, namespace: &str, peer: &Peer) -> Self {
+        let (name, detail) = match (peer.kind, &peer.topic) {
+            (Kind::Consume, Some(topic)) => (topic, &*peer.name),
+            (Kind::Actor, _) => (&peer.name, "actor type"),
+            (kind @ (Kind::Call | Kind::Serve), _) => (&peer.name, if kind == Kind::Call { "app" } else { "caller" }),
+            (kind, _) => (&peer.name, kind.word()),
+        };
+        // The counters of calls name an app without its namespace, so another one is taken only if it is unambiguous.
+        let (id, home) = name.split_once('.').unwrap_or((name, namespace));
+        let namesakes: Vec<_> = history.apps.apps.iter().filter(|app| app.app_id == id).collect();
+        let app = history.apps.get(home, id).or(namesakes.first().copied().filter(|_| namesakes.len() == 1));
+        let (detail, link) = match app.filter(|_| matches!(peer.kind, Kind::Call | Kind::Serve)) {
+            Some(app) => (format!("app in {}", app.namespace), vec!["apps".into(), app.namespace.clone(), id.into()]),
+            None => (detail.into(), Vec::new()),
+        };
+        let name = if name.is_empty() { "(not recorded)" } else { name }.into();
+        Self { name, detail, link, ..Self::default() }
+    }
+}
+
+impl<'a> Graph<'a> {
     /// Builds the graph for the first `most` apps of `wanted`. A Component or topic that none of them gets is included
     /// only if all apps of the namespace that have pods are drawn.
-    pub fn new(survey: &Survey, namespace: &str, wanted: &[&AppHealth], most: usize) -> Self {
-        let drawn = &wanted[..wanted.len().min(most)];
-        let mut apps: Vec<_> = drawn.iter().map(|app| (app.app_id.clone(), app.health)).collect();
-        apps.sort();
-        let is_drawn = |app_id: &&str| apps.iter().any(|(other, _)| other == app_id);
+    pub fn new(history: &History, namespace: &str, wanted: &[&'a AppHealth], most: usize) -> Self {
+        let (survey, mut apps) = (&history.survey, wanted[..wanted.len().min(most)].to_vec());
+        apps.sort_by_key(|app| &app.app_id);
+        let is_drawn = |app_id: &&str| apps.iter().any(|app| app.app_id == *app_id);
         let is_part = survey.apps().keys().any(|(of, app_id)| *of == namespace && !is_drawn(app_id));
         let failed: BTreeSet<_> =
-            drawn.iter().flat_map(|app| &app.causes).filter_map(|cause| cause.component.as_ref()).collect();
+            apps.iter().flat_map(|app| &app.causes).filter_map(|cause| cause.component.as_ref()).collect();
         let errors: Vec<_> = survey.findings.iter().filter(|finding| finding.severity == Severity::Error).collect();
         let (mut components, mut topics) = (BTreeMap::new(), BTreeMap::new());
         for resource in survey.resources.iter().filter(|resource| resource.namespace == namespace) {
-            let (nodes, key) = match resource {
-                Resource { component_type: Some(detail), name, .. } => (&mut components, (name, detail)),
-                Resource { topic: Some(topic), .. } => (&mut topics, (&topic.topic, &topic.pubsub)),
+            let (nodes, key, component) = match resource {
+                Resource { component_type: Some(detail), name, .. } => (&mut components, (name, detail), name),
+                Resource { topic: Some(topic), .. } => (&mut topics, (&topic.topic, &topic.pubsub), &topic.pubsub),
                 _ => continue,
             };
-            let users: Vec<_> = (0..apps.len()).filter(|at| resource.allows(&apps[*at].0)).collect();
+            let users: Vec<_> = (0..apps.len()).filter(|at| resource.allows(&apps[*at].app_id)).collect();
             if users.is_empty() && is_part {
                 continue;
             }
             let node: &mut Node = nodes.entry(key).or_default();
             (node.name, node.detail) = (key.0.clone(), key.1.clone());
+            node.link = ["resources", namespace, "Component", component].map(Into::into).into();
             node.has_error |= errors.iter().any(|finding| resource.is_subject_of(finding));
             node.has_error |= resource.component_type.is_some() && failed.contains(&resource.name);
             node.is_for_all |= resource.scopes.is_empty();
             node.apps.extend(users);
         }
         // Sort the nodes by the average position of their apps, so that fewer lines cross.
-        let [components, topics] = [components, topics].map(|nodes| {
+        let [components, peers] = [components, topics].map(|nodes| {
             let mut nodes: Vec<Node> = nodes.into_values().collect();
             nodes.sort_by_key(|node| {
                 (2 * node.apps.iter().sum::<usize>()).checked_div(node.apps.len()).unwrap_or(usize::MAX)
             });
             nodes
         });
-        let mut graph = Self { components, more_apps: wanted.len() - apps.len(), apps, topics, calls: BTreeMap::new() };
-        for app in drawn {
-            graph.add_traffic(app);
+        let mut graph = Self { components, more_apps: wanted.len() - apps.len(), apps, peers, calls: BTreeMap::new() };
+        for at in 0..graph.apps.len() {
+            graph.add_traffic(history, at);
         }
         graph
     }
 
-    fn position(&self, app_id: &str) -> Option<usize> {
-        self.apps.iter().position(|(other, _)| other == app_id)
+    pub fn position(&self, app_id: &str) -> Option<usize> {
+        self.apps.iter().position(|app| app.app_id == app_id)
     }
 
-    fn add_traffic(&mut self, app: &AppHealth) {
-        let Some(at) = self.position(&app.app_id) else { return };
-        for (peer, counts) in app.flows.iter().flatten() {
+    fn add_traffic(&mut self, history: &History, at: usize) {
+        let (app, traffic) = (self.apps[at], &history.traffic);
+        for peer in app.flows.iter().flat_map(BTreeMap::keys) {
             let fails = app.causes.iter().any(|cause| cause.peers.contains(peer));
-            let is_topic = |node: &&mut Node| peer.kind == Kind::Consume && peer.topic.as_ref() == Some(&node.name);
-            for node in
-                self.topics.iter_mut().filter(is_topic).filter(|it| peer.name.is_empty() || it.detail == peer.name)
-            {
-                *node.users.entry(at).or_default() |= fails;
-            }
-            for node in self.components.iter_mut().filter(|node| peer.kind.has_component() && node.name == peer.name) {
-                *node.users.entry(at).or_default() |= fails && peer.kind != Kind::Consume;
-            }
-            if let Some(callee) = self.position(&peer.name).filter(|callee| peer.kind == Kind::Call && *callee != at) {
-                self.calls.insert((at, callee), (counts.requests, counts.errors, fails));
+            let line = Line { fails, present: traffic.get(app, peer).and_then(|trend| trend.at(traffic.time)) };
+            let component = self.components.iter_mut().find(|node| peer.kind.has_component() && node.name == peer.name);
+            // A delivery fails in the app, so the line to its topic shows that, and not the one to the pub/sub.
+            let used = if peer.kind == Kind::Consume { Line::default() } else { line };
+            let has_node = component.map(|node| node.users.entry(at).or_default().add(used)).is_some();
+            let is_named = matches!(peer.kind, Kind::Call | Kind::Serve | Kind::Actor) && !peer.name.is_empty();
+            let is_peer = is_named || peer.kind == Kind::Consume || fails && !has_node;
+            match (peer.kind, self.position(&peer.name)) {
+                (Kind::Call, Some(callee)) if callee != at => self.calls.entry((at, callee)).or_default().add(line),
+                (Kind::Serve, Some(_)) => {}
+                _ if is_peer => self.add(history, at, peer, line),
+                _ => {}
             }
         }
         for name in app.causes.iter().filter(|cause| cause.failing.is_some()).flat_map(|cause| &cause.component) {
-            self.components
-                .iter_mut()
-                .filter(|node| node.name == *name)
-                .for_each(|node| _ = node.users.insert(at, true));
+            for node in self.components.iter_mut().filter(|node| node.name == *name) {
+                node.users.entry(at).or_default().fails = true;
+            }
+        }
+    }
+
+    fn add(&mut self, history: &History, at: usize, peer: &Peer, line: Line) {
+        let new = Node::undeclared(history, &self.apps[at].namespace, peer);
+        // A bulk subscription does not record its pub/sub.
+        let is_it = |node: &Node| node.name == new.name && (node.detail == new.detail || new.detail.is_empty());
+        let index = self.peers.iter().position(is_it).unwrap_or(self.peers.len());
+        if index == self.peers.len() && index < PEERS << usize::from(line.fails) {
+            self.peers.push(new);
+        }
+        if let Some(node) = self.peers.get_mut(index) {
+            node.has_error |= line.fails && !peer.kind.is_inbound();
+            node.apps.insert(at);
+            node.users.entry(at).or_default().add(line);
         }
     }
 }
@@ -128,22 +187,19 @@ mod tests {
 
     #[test]
     fn scopes_are_the_edges_and_a_part_shows_only_what_it_uses() {
-        let apps = sample::apps(&sample::shop());
-        let [billing, mut cart] = ["billing", "cart"].map(|app_id| apps.get("shop", app_id).unwrap().clone());
+        let history = History::new(None, sample::shop(), sample::evidence(), Vec::new());
+        let [billing, mut cart] = ["billing", "cart"].map(|app_id| history.apps.get("shop", app_id).unwrap().clone());
         let page = "dapr_runtime_service_invocation_req_sent_total{dst_app_id=\"billing\"} 4\n\
+                    dapr_http_server_request_count{path=\"/v1.0/actors/Order/1/method/a\",status=\"500\"} 3\n\
                     dapr_component_state_count{component=\"carts\"} 1\n";
         let flows = cart.flows.insert(Scrape::read(&Metrics(page.into())).flows());
-        cart.causes[0].peers.extend(flows.keys().filter(|peer| peer.kind == Kind::State).cloned());
+        cart.causes[0].peers.extend(flows.keys().filter(|peer| peer.kind != Kind::Call).cloned());
         let apps = [&billing, &cart];
-        let whole = Graph::new(&sample::shop(), "shop", &apps, 10);
-        assert_eq!(whole.apps, [("billing".into(), Health::Unknown), ("cart".into(), Health::Degraded)]);
-        assert_eq!(
-            (&whole.calls, &whole.components[2].users),
-            (&[((1, 0), (4.0, 0.0, false))].into(), &[(1, true)].into())
-        );
+        let whole = Graph::new(&history, "shop", &apps, 10);
+        assert_eq!([whole.calls[&(1, 0)], whole.components[2].users[&1]].map(|line| line.fails), [false, true]);
         assert_eq!(edges(&whole.components), ["orders {0}", "events {0, 1}", "carts {1}", "typo! {1}", "near {}"]);
-        assert_eq!(edges(&whole.topics), ["paid {0}"]);
-        let part = Graph::new(&sample::shop(), "shop", &apps, 1);
+        assert_eq!(edges(&whole.peers), ["paid {0}", "Order! {1}"]);
+        let part = Graph::new(&history, "shop", &apps, 1);
         assert_eq!((edges(&part.components), part.more_apps), (vec!["events {0}".into(), "orders {0}".into()], 1));
     }
 }

@@ -9,6 +9,7 @@ pub mod explain;
 pub mod facts;
 pub mod graph;
 pub mod health;
+pub mod history;
 pub mod jobs;
 pub mod output;
 pub mod proxy;
@@ -17,6 +18,7 @@ pub mod restart;
 #[cfg(test)]
 pub mod sample;
 pub mod traffic;
+pub mod trend;
 pub mod usage;
 pub mod version;
 pub mod workflow;

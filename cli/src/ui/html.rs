@@ -4,14 +4,17 @@
 use jiff::Timestamp;
 use maud::{DOCTYPE, Markup, html};
 
-use super::cell::class;
+use super::cell::{class, prose};
+use super::kept::{Latest, STALE};
 use super::options::Options;
 use super::table::table;
 use crate::core::output::view::Block;
-use crate::core::output::words::printable;
+use crate::core::output::words::{printable, when};
 
 /// The interval in seconds at which a page reloads itself.
-const REFRESH: u8 = 30;
+const REFRESH: u8 = 15;
+/// The same interval while a part of the page lacks its first reading.
+const REFRESH_SOON: u8 = 2;
 /// The navigation menu: the path of each page, relative to the secret base path, and its title.
 const MENU: [(&str, &str); 9] = [
     ("", "Overview"),
@@ -34,8 +37,11 @@ pub struct Frame<'a> {
     pub scope: Option<&'a str>,
     pub title: &'a str,
     pub options: &'a Options,
-    /// For a page that shows a cached snapshot, the time at which that was read. Such a page does not reload itself.
-    pub snapshot: Option<Timestamp>,
+    pub read: Option<Timestamp>,
+    /// Whether a part of the content lacks its first reading.
+    pub is_pending: bool,
+    /// Whether the content is read again only at the user's request. Such a page does not reload itself.
+    pub is_snapshot: bool,
 }
 
 impl Frame<'_> {
@@ -56,11 +62,11 @@ impl Frame<'_> {
                 }
             }
             span.muted {
-                @if let Some(time) = self.snapshot {
+                @if let Some(time) = self.read.filter(|_| self.is_snapshot) {
                     "Snapshot of " (time.strftime("%Y-%m-%d %H:%M:%S UTC")) " · "
                     a href={ (options.query()) "&again=true" } { "Read again" }
                 } @else {
-                    "Read at " (now.strftime("%H:%M:%S UTC")) " · "
+                    @if let Some(time) = self.read { "Read " (when(time, now)) ", at " (time.strftime("%H:%M:%S UTC")) " · " }
                     a href=(toggled) { @if options.paused { "Resume refresh" } @else { "Pause refresh" } }
                 }
             }
@@ -70,13 +76,15 @@ impl Frame<'_> {
     /// The complete HTML document, with `content` inside the frame.
     pub fn around(&self, content: &Markup, now: Timestamp) -> Markup {
         let lasting = self.options.lasting().query();
+        let is_still = self.options.paused || self.is_snapshot;
+        let refresh = if self.is_pending { Some(REFRESH_SOON) } else { (!is_still).then_some(REFRESH) };
         html! {
             (DOCTYPE)
             html lang="en" {
                 head {
                     meta charset="utf-8";
                     meta name="viewport" content="width=device-width, initial-scale=1";
-                    @if !self.options.paused && self.snapshot.is_none() { meta http-equiv="refresh" content=(REFRESH); }
+                    @if let Some(seconds) = refresh { meta http-equiv="refresh" content=(seconds); }
                     title { (self.title) " · Dapr" }
                     link rel="stylesheet" href={ (self.base) "style.css" };
                     link rel="icon" href="data:,";
@@ -99,11 +107,22 @@ impl Frame<'_> {
     }
 }
 
+/// Renders the part of a page that comes from one reading, after a warning if that is stale or a newer one has failed.
+pub fn part<T>(latest: &Latest<T>, content: impl FnOnce(&T) -> Markup) -> Markup {
+    let (now, error) = (Timestamp::now(), latest.error.as_deref().map(prose));
+    html! { @if let Some((value, time)) = latest.value.as_deref().zip(latest.time) {
+        @if error.is_some() || now.duration_since(time) >= STALE {
+            p.stale { "What follows was read " (when(time, now)) @if let Some(error) = error { "; since then: " (error) } "." }
+        }
+        (content(value))
+    } @else if let Some(error) = error { p.bad { (error) } } @else { p.muted { "Reading the cluster …" } } }
+}
+
 pub fn blocks(blocks: &[Block], options: &Options, root: &str) -> Markup {
     html! { @for block in blocks { @match block {
         Block::Heading(title) => { h2 { (title) } }
-        Block::Note(note) => { p class=[class(note.tone)] { (printable(&note.text)) } }
-        Block::Table { columns, rows } => { (table(columns, rows, options, root)) }
+        Block::Note(note) => { p class=[class(note.tone)] { (prose(&note.text)) } }
+        Block::Table { columns, rows } => { (table(columns, rows, &|_, _| html! {}, options, root)) }
     } } }
 }
 
@@ -116,12 +135,15 @@ mod tests {
     #[test]
     fn text_of_users_stays_text_also_in_links() {
         let text = "\"><script>&/";
-        let rows = vec![vec![Cell::app("shop", text)]];
+        let rows = vec![vec![Cell::app(text, text)]];
         let filter = Options { q: text.into(), namespace: text.into(), sort: text.into(), ..Options::default() };
-        let content = blocks(&[Block::note(text), Block::Table { columns: &["app"], rows }], &filter, "/s/");
-        let frame = Frame { base: "/s/", server: "", scope: None, title: text, options: &filter, snapshot: None };
+        let note = Block::note(format!("`kubectl {text}`, `a` and `helm b"));
+        let content = blocks(&[note, Block::Table { columns: &["app"], rows }], &filter, "/s/");
+        assert!(content.0.contains("<code>kubectl &quot;&gt;&lt;script&gt;&amp;/</code>, `a` and `helm b<"));
+        let (base, server, title, options, read) = ("/s/", "", text, &filter, None);
+        let frame = Frame { base, server, scope: None, title, options, read, is_pending: false, is_snapshot: false };
         let page = frame.around(&content, sample::now()).into_string();
-        assert!(!page.contains("<script") && page.contains("href=\"/s/apps/shop/%22%3E%3Cscript%3E%26%2F\""), "{page}");
+        assert!(!page.contains("<script") && page.contains("%2F/%22%3E%3Cscript%3E%26%2F\""), "{page}");
     }
 
     #[test]

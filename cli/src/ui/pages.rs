@@ -1,27 +1,34 @@
-//! The routes and handlers of the web pages. Every request reads the cluster afresh, except for the workflow pages,
-//! which `snapshots` caches.
+//! The routes and handlers of the web pages. They show the latest of the readings in the background.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use anyhow::Context as _;
+use anyhow::{Context as _, Result, anyhow, ensure};
 use axum::Router;
 use axum::extract::{Path, Query, Request, State};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::Response;
 use axum::routing::get;
+use futures::FutureExt as _;
 use http::header;
 use jiff::Timestamp;
 use maud::html;
 
+use super::cell::class;
+use super::html::{Frame, part};
 use super::options::Options;
-use super::site::{Site, respond};
-use super::{picture, snapshots};
+use super::site::{Names, Shared, Site, respond};
+use super::{picture, snapshots, trends};
+use crate::cluster::Cluster;
+use crate::core::check::Report;
 use crate::core::facts::certificate;
 use crate::core::facts::event::{self, Event};
 use crate::core::facts::resource::{findings_table, incomplete};
 use crate::core::graph::Graph;
+use crate::core::health::Health;
+use crate::core::history::{self, History};
 use crate::core::output::view::Block;
+use crate::core::output::words::count;
 use crate::core::{self, usage};
 use crate::{apps, check, connection, control_plane, health, inventory, jobs};
 
@@ -33,8 +40,6 @@ const PICTURES: usize = 10;
 const BROKEN_APPS: usize = 50;
 const OTHER_NAMESPACE: &str = "These pages do not show this namespace.";
 
-type Shared = State<Arc<Site>>;
-
 pub fn router(site: Site) -> Router {
     let site = Arc::new(site);
     Router::new()
@@ -44,14 +49,15 @@ pub fn router(site: Site) -> Router {
         .route("/resources", get(resources))
         .route("/resources/{namespace}/{kind}/{name}", get(resource))
         .route("/map", get(map))
-        .route("/actors", get(actors))
-        .route("/jobs", get(job_list))
+        .route("/actors", get(|State(site), Query(options)| list(site, "Actors", options, actors)))
+        .route("/jobs", get(|State(site), Query(options)| list(site, "Jobs", options, job_list)))
         .route("/events", get(events))
-        .route("/certificates", get(certificates))
+        .route("/certificates", get(|State(site), Query(options)| list(site, "Certificates", options, certificates)))
+        .route("/workflows", get(snapshots::list))
+        .route("/workflows/{namespace}/{app_id}/{id}", get(snapshots::one))
         .route("/style.css", get(async || ([(header::CONTENT_TYPE, "text/css")], include_str!("style.css"))))
         .fallback(async |State(site): Shared| site.not_found("There is no such page."))
         .with_state(site.clone())
-        .merge(snapshots::router(site.clone()))
         .layer(from_fn_with_state(site, valid_namespace))
 }
 
@@ -69,132 +75,169 @@ async fn valid_namespace(
     }
 }
 
+async fn checks(mut cluster: Cluster, scope: Option<String>, former: Option<Arc<Report>>) -> Result<Report> {
+    let kubernetes = cluster.greet().await?;
+    let survey = inventory::survey(&cluster, scope.as_deref()).map(Arc::new).boxed().shared();
+    let report = Report::health(&Box::pin(check::settled_facts(&cluster, kubernetes, survey)).await);
+    ensure!(!former.is_some_and(|former| history::is_blinder(&report, &former)), "too few checks got an answer");
+    Ok(report)
+}
+
 async fn overview(State(site): Shared, Query(options): Query<Options>) -> Response {
-    let mut cluster = site.briefly();
-    let blocks = async {
-        let kubernetes = cluster.greet().await?;
-        let (report, apps) = Box::pin(check::health(&cluster, kubernetes, site.scope(&options), site.asked())).await;
-        Ok(report.view(apps.broken_view(BROKEN_APPS, Timestamp::now())))
+    let (scope, reader, now) = (site.scope(&options), site.clone(), Timestamp::now());
+    let owned = scope.map(String::from);
+    let report = site.checks.visit(scope.unwrap_or_default(), move |it| checks(reader.cluster(), owned.clone(), it));
+    let (history, report) = tokio::join!(site.history(), report);
+    let content = html! {
+        (part(&history, |history| {
+            let mut apps = history.apps_in(scope);
+            let listed: Vec<_> = apps.broken().filter_map(|app| app.causes.first().cloned()).collect();
+            apps.failures.retain(|one| one.app_ids.len() > 1 || !listed.contains(&one.cause));
+            html! {
+                p { "Apps: " (apps.summary()) @if let Some(sum) = report.value.as_ref().map(|report| report.summary()) {
+                    " · " a href="#checks" { "Checks" } ": " span class=[class(sum.tone)] { (sum.text) }
+                } }
+                (site.blocks(incomplete(&apps.gaps).as_slice(), &options))
+                h2 { "Requests with errors" }
+                (trends::draw(&history.traffic, |_, trend| trend.errors.is_some(), &options, &site.base))
+                (site.blocks(&apps.broken_view(BROKEN_APPS, now), &options))
+            }
+        }))
+        h2 #checks { "Checks" }
+        (part(&report, |report| site.blocks(&report.view(Vec::new()), &options)))
     };
-    site.list("Overview", &options, blocks.await)
+    let is_pending = report.time.and(history.time).is_none();
+    respond(&Frame { is_pending, ..site.frame("Overview", &options, history.time) }, &history, &content)
 }
 
 async fn app_list(State(site): Shared, Query(options): Query<Options>) -> Response {
-    let scope = site.scope(&options);
-    let apps = site.apps(&inventory::survey(&site.cluster(), scope).await, scope).await;
-    site.list("Apps", &options, Ok(apps.wide_view(Timestamp::now())))
+    let view = |history: &History| history.apps_in(site.scope(&options)).wide_view(Timestamp::now());
+    site.page("Apps", &options, &site.history().await, |history| site.blocks(&view(history), &options))
 }
 
-async fn app(
-    State(site): Shared,
-    Path((namespace, app_id)): Path<(String, String)>,
-    Query(options): Query<Options>,
-) -> Response {
-    if !site.shows(&namespace) {
-        return site.not_found(OTHER_NAMESPACE);
-    }
-    let cluster = site.cluster();
+/// Reads the sections of an app's page that `describe app` has too, and its Events.
+async fn details(cluster: Cluster, (namespace, app_id): (String, String)) -> Result<Vec<Block>> {
     let (described, warnings) =
         tokio::join!(apps::describe(&cluster, (&namespace, &app_id)), health::warnings(&cluster, Some(&namespace)));
-    let (app, survey) = match described {
-        Ok(described) => described,
-        Err(reason) => return site.not_found(&reason),
-    };
+    let ((app, survey), now) = (described.map_err(|reason| anyhow!(reason))?, Timestamp::now());
     let is_its = |event: &Event| {
         app.pods.iter().any(|pod| pod.sidecar.pod == event.name)
             || app.health.workloads.contains(&format!("{}/{}", event.kind, event.name))
     };
-    let mut blocks = app.view(Timestamp::now());
+    let mut blocks = app.view(now);
     blocks.extend([Block::Heading("Findings".into()), findings_table(&app.findings, &survey.gaps)]);
-    blocks.extend([Block::Heading("Events".into()), event::view(&warnings, &survey, is_its, Timestamp::now())]);
-    let content = html! {
-        (site.blocks(&blocks, &options))
-        h2 { "Map" }
-        (picture::draw(&Graph::new(&survey, &namespace, &[&app.health], 1), &namespace, &site.base))
-    };
-    respond(&site.frame(&format!("{namespace} / {app_id}"), &options), Ok(content))
+    blocks.extend([Block::Heading("Events".into()), event::view(&warnings, &survey, is_its, now)]);
+    Ok(blocks)
 }
 
-async fn resources(State(site): Shared, Query(options): Query<Options>) -> Response {
-    let survey = inventory::survey(&site.cluster(), site.scope(&options)).await;
-    site.list("Resources", &options, Ok(survey.resources_view()))
-}
-
-async fn resource(
-    State(site): Shared,
-    Path((namespace, kind, name)): Path<(String, String, String)>,
-    Query(options): Query<Options>,
-) -> Response {
+async fn app(State(site): Shared, Path(name): Path<(String, String)>, Query(options): Query<Options>) -> Response {
+    let ((namespace, app_id), reader) = (name.clone(), site.clone());
     if !site.shows(&namespace) {
         return site.not_found(OTHER_NAMESPACE);
     }
-    let (cluster, scope) = (site.cluster(), Some(&*namespace));
-    let survey = inventory::survey(&cluster, scope).await;
-    let Some(resource) = survey.resources.iter().find(|one| one.kind == kind && one.name == name) else {
-        let gap = survey.gaps.iter().find(|gap| gap.is_of_dapr());
-        return site
-            .not_found(&gap.map_or_else(|| format!("There is no {kind} {name}."), |gap| format!("Not known: {gap}.")));
+    let title = format!("{namespace} / {app_id}");
+    let details = site.lists.visit(&title, move |_| details(reader.cluster(), name.clone()));
+    let (history, details) = tokio::join!(site.history(), details);
+    let app = history.value.as_ref().and_then(|history| history.apps.get(&namespace, &app_id));
+    // In a large cluster, the reading of all apps may not reach this one. Its health then comes from `details`.
+    let known = app.filter(|app| app.health != Health::Unknown);
+    if let Some(reason) = details.error.as_ref().filter(|_| app.is_none() && history.value.is_some()) {
+        return site.not_found(reason);
+    }
+    let content = html! {
+        (part(&history, |history| html! { @if let Some(app) = app {
+            @if let Some(app) = known { (site.blocks(&app.view(Timestamp::now()), &options)) }
+            h2 { "Traffic" }
+            (trends::draw(&history.traffic, |(of, id, _), _| (of, id) == (&namespace, &app_id), &options, &site.base))
+            h2 { "Map" }
+            (picture::draw(&Graph::new(history, &namespace, &[app], 1), &site.base))
+        } }))
+        (part(&details, |blocks| html! { @for section in blocks.chunk_by(|_, next| !matches!(next, Block::Heading(_))) {
+            @if known.is_none() || section[0] != Block::Heading("Health".into()) { (site.blocks(section, &options)) }
+        } }))
     };
-    let (apps, warnings) = tokio::join!(site.apps(&survey, scope), health::warnings(&cluster, scope));
-    let mut blocks = usage::view(resource, &survey, &apps, Timestamp::now());
-    let is_its = |event: &Event| event.kind == kind && event.name == name;
-    blocks.extend([Block::Heading("Events".into()), event::view(&warnings, &survey, is_its, Timestamp::now())]);
-    site.list(&format!("{namespace} / {kind} {name}"), &options, Ok(blocks))
+    let is_pending = details.time.and(history.time).is_none();
+    respond(&Frame { is_pending, ..site.frame(&title, &options, history.time) }, &history, &content)
+}
+
+async fn resources(State(site): Shared, Query(options): Query<Options>) -> Response {
+    site.page("Resources", &options, &site.history().await, |it| site.blocks(&it.survey.resources_view(), &options))
+}
+
+async fn resource(State(site): Shared, Path((namespace, kind, name)): Names, options: Query<Options>) -> Response {
+    if !site.shows(&namespace) {
+        return site.not_found(OTHER_NAMESPACE);
+    }
+    let (history, now, mut blocks) = (site.history().await, Timestamp::now(), Vec::new());
+    if let Some(history @ History { survey, events, .. }) = history.value.as_deref() {
+        let mut all = survey.resources.iter();
+        let Some(resource) = all.find(|one| one.namespace == namespace && one.kind == kind && one.name == name) else {
+            let gap = survey.gaps.iter().find(|gap| gap.is_of_dapr()).map(|gap| format!("Not known: {gap}."));
+            return site.not_found(&gap.unwrap_or_else(|| format!("There is no {kind} {name}.")));
+        };
+        blocks = usage::view(resource, survey, &history.apps_in(Some(&namespace)), now);
+        let is_its = |event: &Event| event.namespace == namespace && event.kind == kind && event.name == name;
+        blocks.extend([Block::Heading("Events".into()), event::view(events, survey, is_its, now)]);
+    }
+    site.page(&format!("{namespace} / {kind} {name}"), &options, &history, |_| site.blocks(&blocks, &options))
 }
 
 async fn map(State(site): Shared, Query(options): Query<Options>) -> Response {
-    let scope = site.scope(&options);
-    let survey = inventory::survey(&site.cluster(), scope).await;
-    let apps = site.apps(&survey, scope).await;
-    let mut wanted = BTreeMap::<_, Vec<_>>::new();
-    for app in apps.apps.iter().filter(|app| options.accepts(&[&app.namespace, &app.app_id])) {
-        wanted.entry(app.namespace.as_str()).or_default().push(app);
-    }
-    let drawn = wanted
-        .iter()
-        .take(PICTURES)
-        .map(|(namespace, apps)| (*namespace, Graph::new(&survey, namespace, apps, DRAWN_APPS)));
-    let graphs: BTreeMap<_, _> = drawn.collect();
-    let unread = wanted.values().flatten().filter(|app| app.ready_pods > 0 && app.flows.is_none()).count();
-    let content = html! {
-        (site.blocks(incomplete(&survey.gaps).as_slice(), &options))
-        p.muted {
-            "Arrows are calls, and thick lines have had traffic, since the sidecars started. A thin line is only "
-            "declared, and a dashed one by a resource without scopes. Red means that requests fail."
+    site.page("Map", &options, &site.history().await, |history| {
+        let (apps, mut wanted) = (history.apps_in(site.scope(&options)), BTreeMap::<_, Vec<_>>::new());
+        for app in apps.apps.iter().filter(|app| options.accepts(&[&app.namespace, &app.app_id])) {
+            wanted.entry(app.namespace.as_str()).or_default().push(app);
         }
-        @if unread > 0 { p.warning { "The traffic of " (core::output::words::count(unread, "app")) " is not known." } }
-        @for (namespace, graph) in &graphs { h2 { (namespace) } (picture::draw(graph, namespace, &site.base)) }
-        @if wanted.is_empty() { p.muted { "No app is found." } }
-        @if wanted.len() > PICTURES { p.warning { (wanted.len() - PICTURES) " more namespaces are not drawn: use the filter." } }
-    };
-    respond(&site.frame("Map", &options), Ok(content))
-}
-
-async fn actors(State(site): Shared, Query(options): Query<Options>) -> Response {
-    let actors = apps::actors(&site.hurried(), site.scope(&options)).await;
-    site.list("Actors", &options, actors.map(|actors| actors.view()))
-}
-
-async fn job_list(State(site): Shared, Query(options): Query<Options>) -> Response {
-    let scope = site.scope(&options);
-    let jobs = jobs::read_with_errors(&site.cluster(), scope, &core::jobs::in_namespace(scope), jobs::LIMIT).await;
-    let blocks = jobs.map(|jobs| jobs.view(usize::MAX, Timestamp::now()));
-    site.list("Jobs", &options, blocks.context("cannot read the jobs"))
+        let unread = wanted.values().flatten().filter(|app| app.ready_pods > 0 && app.flows.is_none()).count();
+        html! {
+            (site.blocks(incomplete(&history.survey.gaps).as_slice(), &options))
+            p.muted {
+                "Arrows are calls, thick lines have had traffic, and red ones fail. Labels: rate, errors, p95. "
+                "A thin line is only declared, and a dashed one by a resource without scopes."
+            }
+            @if unread > 0 { p.warning { "The traffic of " (count(unread, "app")) " is not known." } }
+            @for (namespace, apps) in wanted.iter().take(PICTURES) {
+                @let graph = Graph::new(history, namespace, apps, DRAWN_APPS);
+                h2 { (namespace) }
+                (picture::draw(&graph, &site.base))
+                (trends::draw(&history.traffic, |(of, id, _), _| of == namespace && graph.position(id).is_some(), &options, &site.base))
+            }
+            @if wanted.is_empty() { p.muted { "No app is found." } }
+            @if wanted.len() > PICTURES { p.warning { (wanted.len() - PICTURES) " more namespaces are not drawn: use the filter." } }
+        }
+    })
 }
 
 async fn events(State(site): Shared, Query(options): Query<Options>) -> Response {
-    let (cluster, scope) = (site.cluster(), site.scope(&options));
-    let (survey, warnings) = tokio::join!(inventory::survey(&cluster, scope), health::warnings(&cluster, scope));
-    let table = event::view(&warnings, &survey, |_| true, Timestamp::now());
-    site.list("Events", &options, Ok(incomplete(&survey.gaps).into_iter().chain([table]).collect()))
+    site.page("Events", &options, &site.history().await, |History { survey, events, .. }| {
+        let table = event::view(events, survey, |_| true, Timestamp::now());
+        site.blocks(&incomplete(&survey.gaps).into_iter().chain([table]).collect::<Vec<_>>(), &options)
+    })
 }
 
-async fn certificates(State(site): Shared, Query(options): Query<Options>) -> Response {
-    let cluster = site.cluster();
-    let (anchors, chain, pods) = tokio::join!(
-        control_plane::anchors(&cluster),
-        control_plane::issuer_chain(&cluster),
-        cluster.app_pods(site.scope(&options)),
-    );
-    site.list("Certificates", &options, Ok(certificate::view(&anchors, &chain, &pods, Timestamp::now())))
+/// A page with a reading of its own, for which `read` gets the page's namespace. The apps' history goes on meanwhile.
+async fn list<F>(site: Arc<Site>, title: &str, options: Options, read: fn(Cluster, Option<String>) -> F) -> Response
+where
+    F: Future<Output = Result<Vec<Block>>> + Send + 'static,
+{
+    drop(site.history());
+    let (scope, reader) = (site.scope(&options).map(String::from), site.clone());
+    let latest = site.lists.visit(&format!("{title} {scope:?}"), move |_| read(reader.cluster(), scope.clone()));
+    site.page(title, &options, &latest.await, |blocks| site.blocks(blocks, &options))
+}
+
+async fn actors(cluster: Cluster, scope: Option<String>) -> Result<Vec<Block>> {
+    Ok(apps::actors(&cluster, scope.as_deref()).await?.view())
+}
+
+async fn job_list(cluster: Cluster, scope: Option<String>) -> Result<Vec<Block>> {
+    let scope = scope.as_deref();
+    let jobs = jobs::read_with_errors(&cluster, scope, &core::jobs::in_namespace(scope), jobs::LIMIT).await;
+    Ok(jobs.context("cannot read the jobs")?.view(usize::MAX, Timestamp::now()))
+}
+
+async fn certificates(cluster: Cluster, scope: Option<String>) -> Result<Vec<Block>> {
+    let (anchors, chain) = (control_plane::anchors(&cluster), control_plane::issuer_chain(&cluster));
+    let (anchors, chain, pods) = tokio::join!(anchors, chain, cluster.app_pods(scope.as_deref()));
+    Ok(certificate::view(&anchors, &chain, &pods, Timestamp::now()))
 }

@@ -1,23 +1,26 @@
-//! Draws the map of a namespace as SVG. It has three columns of boxes, for Components, apps and topics, with lines for
-//! who uses what and arrows for calls between apps.
+//! Draws the map of a namespace as SVG. It has three columns of boxes, for Components, apps and their other peers, with
+//! lines for who uses what and arrows for calls between apps.
 
 use maud::{Markup, html};
 
 use super::cell::{class, link};
-use crate::core::graph::{Graph, Node};
+use crate::core::graph::{Graph, Line, Node};
+use crate::core::health::AppHealth;
+use crate::core::output::view::Tone;
 use crate::core::output::words::{count, printable};
+use crate::core::trend::Point;
 
 /// Width of a box. All lengths here are in SVG pixels.
-const WIDTH: usize = 230;
+const WIDTH: usize = 240;
 const HEIGHT: usize = 42;
 /// Horizontal space between two columns.
-const GAP: usize = 150;
+const GAP: usize = 260;
 /// Vertical space per box in the longest column.
-const ROW: usize = 52;
+const ROW: usize = 60;
 /// Space above the boxes, for the column titles.
 const TOP: usize = 28;
 /// Max number of characters that fit into a box.
-const LETTERS: usize = 28;
+const LETTERS: usize = 30;
 
 /// The layout of one column. Its boxes are spread evenly over the height of the picture.
 #[derive(Clone, Copy)]
@@ -33,20 +36,32 @@ impl Column {
         TOP + self.height * (2 * at + 1) / (2 * self.nodes)
     }
 
-    /// Draws the box with the index `at`, with `name` on its first line and `detail` on its second.
-    fn node(self, at: usize, name: &str, detail: &str) -> Markup {
+    /// Draws the box with the index `at`, with `name` on its first line, `detail` on its second, and a tooltip.
+    fn node(self, at: usize, name: &str, detail: &str, tip: &str) -> Markup {
         let (x, y) = (self.left + 12, self.middle(at));
         html! {
-            title { (printable(name)) }
+            title { (printable(tip)) }
             rect x=(self.left) y=(y - HEIGHT / 2) width=(WIDTH) height=(HEIGHT) rx="7" {}
             text x=(x) y=(y - 3) { (short(name)) }
             text.detail x=(x) y=(y + 13) { (short(detail)) }
         }
     }
 
-    /// Draws this column's Components or topics, each with lines to its apps in the column `apps`. `page` returns the
-    /// URL to which a box links.
-    fn resources(self, nodes: &[Node], apps: Self, page: impl Fn(&Node) -> String) -> Markup {
+    /// Draws an app with its health, and with the reason of its first fault or note.
+    fn app(self, at: usize, app: &AppHealth, root: &str) -> Markup {
+        let (health, cause) = (app.health.cell(), app.causes.first());
+        let is_noted = cause.is_some_and(|cause| !cause.is_fault);
+        let detail = cause.map(|cause| format!("{} · {}", if is_noted { "note" } else { &health.text }, cause.reason));
+        let tone = if is_noted && health.tone == Tone::Good { Tone::Warning } else { health.tone };
+        html! {
+            a.app.noted[is_noted].(class(tone).unwrap_or_default()) href=(link(root, &["apps", &app.namespace, &app.app_id])) {
+                (self.node(at, &app.app_id, &detail.unwrap_or(health.text), cause.map_or(&app.app_id, |it| &it.message)))
+            }
+        }
+    }
+
+    /// Draws this column's Components or peers, each with lines to its apps in the column `apps`.
+    fn resources(self, nodes: &[Node], apps: Self, root: &str) -> Markup {
         let (from, to) =
             if self.left < apps.left { (self.left + WIDTH, apps.left) } else { (self.left, apps.left + WIDTH) };
         let bend = from.midpoint(to);
@@ -54,25 +69,41 @@ impl Column {
         html! { @for (at, node) in nodes.iter().enumerate() {
             @let detail = if node.has_error { format!("error · {}", node.detail) } else { node.detail.clone() };
             g.resource.faulty[node.has_error].shared[node.is_for_all] {
-                a href=(page(node)) { (self.node(at, &node.name, &detail)) }
-                @for app in &node.apps { path.used[node.users.contains_key(app)].fails[node.users.get(app) == Some(&true)]
-                    d=(line(self.middle(at), apps.middle(*app))) {} }
+                a href=[(!node.link.is_empty()).then(|| link(root, &node.link))] { (self.node(at, &node.name, &detail, &node.name)) }
+                @for app in &node.apps {
+                    @let (used, a, b) = (node.users.get(app), self.middle(at), apps.middle(*app));
+                    path.used[used.is_some()].fails[used.is_some_and(|it| it.fails)] d=(line(a, b)) {}
+                    // At a third of the curve, where the labels of two crossing lines do not meet.
+                    @if let Some(used) = used { (label(*used, (5 * from + 3 * to) / 8, (3 * a + b) / 4)) }
+                }
             }
         } }
     }
 
     /// Draws a call between two apps, given by their indexes, as a curved arrow on the right side of the column.
-    fn call(self, (from, to): (usize, usize), title: &str, has_failed: bool) -> Markup {
+    fn call(self, (from, to): (usize, usize), title: &str, line: Line) -> Markup {
         let (x, a, b) = (self.left + WIDTH, self.middle(from) + 12, self.middle(to) - 12);
-        let bend = x + (40 + 12 * from.abs_diff(to)).min(GAP);
+        let bend = x + (60 + 16 * from.abs_diff(to)).min(GAP / 2);
         html! {
-            g.call.faulty[has_failed] {
+            g.call.faulty[line.fails] {
                 title { (title) }
                 path d={ "M" (x) " " (a) "C" (bend) " " (a) " " (bend) " " (b) " " (x + 8) " " (b) } {}
                 polygon points={ (x) "," (b) " " (x + 9) "," (b - 4) " " (x + 9) "," (b + 4) } {}
+                (label(line, bend, a.midpoint(b)))
             }
         }
     }
+}
+
+/// Draws the rate, any errors and the latency of a line around a point, if it has traffic now.
+fn label(line: Line, x: usize, y: usize) -> Markup {
+    html! { @if let Some([rate, errors, p95]) = line.present.filter(|it| it.rate > 0.0).map(Point::cells) {
+        text.label x=(x) y=(y + 4) {
+            (rate.text)
+            @if errors.tone == Tone::Bad { " · " tspan { (errors.text) } }
+            @if p95.tone != Tone::Muted { " · " (p95.text) }
+        }
+    } }
 }
 
 /// Escapes the control characters in a label, and shortens it with an ellipsis so that it fits into a box.
@@ -82,30 +113,24 @@ pub fn short(text: &str) -> String {
 }
 
 /// Draws the whole map. `root` is the secret path prefix of all pages, for the links.
-pub fn draw(graph: &Graph, namespace: &str, root: &str) -> Markup {
-    let sizes = [graph.components.len(), graph.apps.len(), graph.topics.len()];
+pub fn draw(graph: &Graph<'_>, root: &str) -> Markup {
+    let sizes = [graph.components.len(), graph.apps.len(), graph.peers.len()];
     let height = ROW * sizes.into_iter().max().unwrap_or_default();
-    let [components, apps, topics] =
+    let [components, apps, peers] =
         [0, 1, 2].map(|at| Column { left: 1 + at * (WIDTH + GAP), nodes: sizes[at], height });
-    let width = topics.left + WIDTH + 1;
-    let component = |name: &str| link(root, &["resources", namespace, "Component", name]);
+    let width = peers.left + WIDTH + 1;
     html! {
-        div.picture { svg viewBox={ "0 0 " (width) " " (TOP + height) } width=(width) aria-label="Components, apps and topics" {
-            @for (column, title) in [(components, "Components"), (apps, "Apps"), (topics, "Subscribed topics")] {
+        div.picture { svg viewBox={ "0 0 " (width) " " (TOP + height) } width=(width) aria-label="Components, apps and their peers" {
+            @for (column, title) in [(components, "Components"), (apps, "Apps"), (peers, "Topics and other peers")] {
                 @if column.nodes > 0 { text.detail x=(column.left) y="16" { (title) } }
             }
-            (components.resources(&graph.components, apps, |node| component(&node.name)))
-            (topics.resources(&graph.topics, apps, |node| component(&node.detail)))
-            @for ((from, to), (requests, errors, fails)) in &graph.calls {
-                @let title = format!("{} to {}: {requests} calls, {errors} errors", graph.apps[*from].0, graph.apps[*to].0);
-                (apps.call((*from, *to), &printable(&title), *fails))
+            (components.resources(&graph.components, apps, root))
+            (peers.resources(&graph.peers, apps, root))
+            @for ((from, to), line) in &graph.calls {
+                @let title = format!("{} calls {}", graph.apps[*from].app_id, graph.apps[*to].app_id);
+                (apps.call((*from, *to), &printable(&title), *line))
             }
-            @for (at, (app_id, health)) in graph.apps.iter().enumerate() {
-                @let health = health.cell();
-                a class={ "app " (class(health.tone).unwrap_or_default()) } href=(link(root, &["apps", namespace, app_id])) {
-                    (apps.node(at, app_id, &health.text))
-                }
-            }
+            @for (at, app) in graph.apps.iter().enumerate() { (apps.app(at, app, root)) }
         } }
         @if graph.more_apps > 0 { p.warning { "Not drawn: " (count(graph.more_apps, "more app")) ". Use the filter." } }
     }

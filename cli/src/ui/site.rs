@@ -1,63 +1,92 @@
-//! The state that all page handlers share, with helpers for their timeouts, their namespace and their responses.
+//! The state that all page handlers share: the latest readings of the cluster, with helpers for the pages' timeouts,
+//! their namespace and their responses.
 
-use std::time::Duration;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
-use anyhow::Result;
+use anyhow::{Result, bail};
+use axum::extract::{Path, State};
 use axum::response::{Html, IntoResponse as _, Response};
 use http::StatusCode;
 use jiff::Timestamp;
 use maud::{Markup, html};
 
+use super::cell::prose;
 use super::html::{self, Frame};
+use super::kept::{Kept, Latest};
 use super::options::Options;
 use crate::cluster::Cluster;
-use crate::connection;
-use crate::connection::{CHECK_TIME, TIME};
-use crate::core::facts::resource::Survey;
-use crate::core::health::Apps;
+use crate::connection::{self, TIME};
+use crate::core::check::Report;
+use crate::core::facts::seen::Unseen;
+use crate::core::history::History;
 use crate::core::output::view::Block;
+use crate::core::workflow::Workflows;
 use crate::health::{self, Asked};
+use crate::{inventory, traffic};
 
-/// For how long a page starts new requests to sidecars, unless `--timeout` is given. With many apps, the remaining
-/// sidecars are not asked, and their health is shown as not known.
-const ASKING_TIME: Duration = Duration::from_millis(700);
+/// Max number of pods whose traffic is measured.
+const MEASURED: usize = 1_000;
+/// The min time between two readings of the apps' health and traffic.
+const PERIOD: Duration = Duration::from_secs(15);
+/// For how long the apps are read after the last visit. Browsers may reload a hidden tab only once a minute.
+const LINGER: Duration = Duration::from_secs(90);
+/// The min time between two readings of what only one page shows.
+const PAGE_PERIOD: Duration = Duration::from_secs(30);
+
+pub type Shared = State<Arc<Site>>;
+pub type Names = Path<(String, String, String)>;
 
 pub struct Site {
-    pub cluster: Cluster,
+    cluster: Cluster,
     /// The namespace to which the pages are restricted; `None` if they may show all.
-    pub scope: Option<String>,
+    scope: Option<String>,
     /// The secret path prefix of all pages.
     pub base: String,
     /// The value of `--timeout`, which replaces all default timeouts.
-    pub timeout: Option<Duration>,
+    timeout: Option<Duration>,
+    history: Kept<History>,
+    /// The checks of the control plane, by the namespace that the overview shows.
+    pub checks: Kept<Report>,
+    /// The content that only one page shows, by the page's title and namespace.
+    pub lists: Kept<Vec<Block>>,
+    pub workflows: Kept<Workflows>,
 }
 
 impl Site {
-    /// The cluster with a fresh deadline for one page.
-    pub fn cluster(&self) -> Cluster {
-        self.cluster.within(self.timeout.unwrap_or(TIME))
+    pub fn new(cluster: Cluster, scope: Option<String>, base: String, timeout: Option<Duration>) -> Self {
+        let (history, workflows) = (Kept::new(PERIOD, LINGER), Kept::new(Duration::MAX, Duration::ZERO));
+        let (checks, lists) = (Kept::new(PAGE_PERIOD, Duration::ZERO), Kept::new(PAGE_PERIOD, Duration::ZERO));
+        Self { cluster, scope, base, timeout, history, checks, lists, workflows }
     }
 
-    /// Like `cluster`, but stops asking further sidecars after `ASKING_TIME`. This is for pages that would otherwise
-    /// wait for every sidecar.
-    pub fn hurried(&self) -> Cluster {
-        let mut cluster = self.cluster();
-        cluster.asking_time = Some(self.timeout.unwrap_or(ASKING_TIME));
+    /// The cluster with a fresh deadline for one reading. By default, it asks further sidecars for a third of the time.
+    pub fn cluster(&self) -> Cluster {
+        let mut cluster = self.cluster.within(self.timeout.unwrap_or(TIME));
+        cluster.asking_time = Some(self.timeout.unwrap_or(TIME / 3));
         cluster
     }
 
-    /// Like `cluster`, but with the short default timeout of `check`. This is for the overview, and for the health of
-    /// apps on other pages.
-    pub fn briefly(&self) -> Cluster {
-        self.cluster.within(self.timeout.unwrap_or(CHECK_TIME))
+    /// Keeps the reading of the apps going, and returns a future of its latest result, which need not be awaited.
+    pub fn history(self: &Arc<Self>) -> impl Future<Output = Latest<History>> + use<> {
+        let site = self.clone();
+        self.history.visit("", move |former| site.clone().read(former))
     }
 
-    pub fn asked(&self) -> Asked<'static> {
-        Asked::For(self.timeout.unwrap_or(ASKING_TIME))
-    }
-
-    pub async fn apps(&self, survey: &Survey, scope: Option<&str>) -> Apps {
-        health::apps(&self.briefly(), survey, scope, self.asked()).await
+    async fn read(self: Arc<Self>, former: Option<Arc<History>>) -> Result<History> {
+        let (scope, began) = (self.scope.as_deref(), Instant::now());
+        let survey = inventory::survey(&self.cluster(), scope).await;
+        if let Some(reason) = survey.gap("pods").filter(|reason| !matches!(reason, Unseen::Forbidden(_))) {
+            bail!("cannot list the pods: {reason}");
+        }
+        // A cluster that lists slowly also forwards ports slowly, so its sidecars get more time.
+        let time = self.timeout.unwrap_or((4 * began.elapsed()).clamp(TIME, 3 * TIME));
+        let (cluster, asked) = (self.cluster.within(time), Asked::For(self.timeout.unwrap_or(time / 3)));
+        let pods: Vec<_> = survey.pods.iter().take(MEASURED).collect();
+        let evidence = Box::pin(health::evidence(&cluster, &survey, scope, asked));
+        let (evidence, scrapes) = tokio::join!(evidence, traffic::scrape_all(&cluster, &pods));
+        let scrapes = scrapes.into_iter().map(|(it, at)| Some((Timestamp::now() - at.elapsed(), Arc::new(it.ok()?))));
+        Ok(History::new(former.as_deref(), survey, evidence, scrapes.collect()))
     }
 
     /// The namespace that a page lists: the one to which the site is restricted, or else the one in the query. `None`
@@ -72,29 +101,30 @@ impl Site {
         connection::name(namespace).is_ok() && self.scope.as_ref().is_none_or(|scope| scope == namespace)
     }
 
-    pub fn frame<'a>(&'a self, title: &'a str, options: &'a Options) -> Frame<'a> {
-        let (base, server, scope) = (&self.base, &self.cluster.server, self.scope.as_deref());
-        Frame { base, server, scope, title, options, snapshot: None }
-    }
-
     pub fn blocks(&self, blocks: &[Block], options: &Options) -> Markup {
         html::blocks(blocks, options, &self.base)
     }
 
-    pub fn list(&self, title: &str, options: &Options, blocks: Result<Vec<Block>>) -> Response {
-        respond(&self.frame(title, options), blocks.map(|blocks| self.blocks(&blocks, options)))
+    pub fn frame<'a>(&'a self, title: &'a str, options: &'a Options, read: Option<Timestamp>) -> Frame<'a> {
+        let (base, server, scope) = (&self.base, &self.cluster.server, self.scope.as_deref());
+        Frame { base, server, scope, title, options, read, is_pending: read.is_none(), is_snapshot: false }
+    }
+
+    /// The page whose whole content comes from one reading.
+    pub fn page<T>(&self, title: &str, options: &Options, latest: &Latest<T>, show: impl Fn(&T) -> Markup) -> Response {
+        respond(&self.frame(title, options, latest.time), latest, &html::part(latest, show))
     }
 
     pub fn not_found(&self, reason: &str) -> Response {
-        let options = Options { paused: true, ..Options::default() };
-        (StatusCode::NOT_FOUND, self.list("Not found", &options, Ok(vec![Block::Note(reason.into())]))).into_response()
+        let (options, now) = (&Options { paused: true, ..Options::default() }, Timestamp::now());
+        let page = self.frame("Not found", options, Some(now)).around(&html! { p { (prose(reason)) } }, now);
+        (StatusCode::NOT_FOUND, Html(page.into_string())).into_response()
     }
 }
 
-pub fn respond(frame: &Frame<'_>, content: Result<Markup>) -> Response {
-    let (status, content) = match content {
-        Ok(content) => (StatusCode::OK, content),
-        Err(error) => (StatusCode::BAD_GATEWAY, html! { p.bad { (format!("{error:#}")) } }),
-    };
-    (status, Html(frame.around(&content, Timestamp::now()).into_string())).into_response()
+/// The status is 202 while a part of the page lacks its first reading, and 502 if `main` has only an error.
+pub fn respond<T>(frame: &Frame<'_>, main: &Latest<T>, content: &Markup) -> Response {
+    let status = if main.value.is_some() { StatusCode::OK } else { StatusCode::BAD_GATEWAY };
+    let page = frame.around(content, Timestamp::now());
+    (if frame.is_pending { StatusCode::ACCEPTED } else { status }, Html(page.into_string())).into_response()
 }

@@ -1,110 +1,67 @@
 //! The web pages about workflows. Reading workflows puts load on the apps' state stores, so a page reads them only if
-//! it has no cached snapshot, as on the first visit, or if the user clicks "Read again".
+//! it has no snapshot, as on the first visit, or if the user clicks "Read again".
 
-use std::collections::HashMap;
 use std::sync::Arc;
 
-use anyhow::{Result, anyhow};
-use axum::Router;
+use anyhow::Result;
 use axum::extract::{Path, Query, State};
 use axum::response::{IntoResponse as _, Redirect, Response};
-use axum::routing::get;
-use jiff::Timestamp;
-use maud::{Markup, html};
+use maud::html;
 use tokio::sync::Mutex;
 
-use super::html::Frame;
+use super::html::{Frame, part};
 use super::options::Options;
-use super::site::{Site, respond};
+use super::site::{Names, Shared, Site, respond};
 use super::timeline;
 use crate::core::output::view::Block;
 use crate::core::workflow::{Filter, Workflows};
 use crate::workflows;
 
-/// Max number of cached snapshots. The oldest is evicted to make room for a new one.
-const KEPT: usize = 50;
+/// Held while workflows are read, so that only one read runs at a time.
+static TURN: Mutex<()> = Mutex::const_new(());
 
-type Snapshot = (Timestamp, Arc<Result<Workflows>>);
-
-struct Snapshots {
-    site: Arc<Site>,
-    /// The cached snapshots. The key of a list is its namespace, or empty for all, and that of a single instance is its
-    /// namespace, app ID and instance ID. The lock is held during a read, so that only one read runs at a time.
-    kept: Mutex<HashMap<Vec<String>, Snapshot>>,
-}
-
-pub fn router(site: Arc<Site>) -> Router {
-    Router::new()
-        .route("/workflows", get(list))
-        .route("/workflows/{namespace}/{app_id}/{id}", get(one))
-        .with_state(Arc::new(Snapshots { site, kept: Mutex::default() }))
-}
-
-impl Snapshots {
-    async fn get(
-        &self,
-        key: Vec<String>,
-        read: impl Future<Output = Result<Workflows>>,
-        options: &Options,
-    ) -> Snapshot {
-        let mut kept = self.kept.lock().await;
-        if let Some(snapshot) = kept.get(&key).filter(|_| !options.again) {
-            return snapshot.clone();
-        }
-        let read = Arc::new(Box::pin(read).await);
-        let oldest = kept.iter().min_by_key(|(_, (time, _))| *time).map(|(key, _)| key.clone());
-        if let Some(oldest) = oldest.filter(|_| kept.len() >= KEPT) {
-            kept.remove(&oldest);
-        }
-        kept.entry(key).insert_entry((Timestamp::now(), read)).get().clone()
-    }
-
-    fn show(
-        &self,
-        title: &str,
-        options: &Options,
-        (time, read): &Snapshot,
-        content: impl FnOnce(&Workflows) -> Markup,
-    ) -> Response {
-        // Redirect to the URL without `again`, so that reloading the page does not read the stores once more.
-        if options.again {
-            return Redirect::to(&options.query()).into_response();
-        }
-        let content = read.as_ref().as_ref().map(content).map_err(|error| anyhow!("{error:#}"));
-        respond(&Frame { snapshot: Some(*time), ..self.site.frame(title, options) }, content)
-    }
-}
-
-async fn list(State(pages): State<Arc<Snapshots>>, Query(options): Query<Options>) -> Response {
-    let (site, filter) = (&pages.site, &Filter::default());
-    let query =
-        workflows::Query { scope: site.scope(&options), app_id: None, id: None, filter, limit: workflows::LIMIT };
-    let read = async { workflows::read(&site.hurried(), query).await };
-    let snapshot = pages.get(query.scope.map(Into::into).into_iter().collect(), read, &options).await;
-    pages.show("Workflows", &options, &snapshot, |all| {
-        site.blocks(&[all.counts_view(), all.wide_view()].concat(), &options)
-    })
-}
-
-async fn one(
-    State(pages): State<Arc<Snapshots>>,
-    Path((namespace, app_id, id)): Path<(String, String, String)>,
-    Query(options): Query<Options>,
-) -> Response {
-    let site = &pages.site;
-    if !site.shows(&namespace) {
-        return site.not_found("These pages do not show this namespace.");
-    }
-    let read = async {
-        let mut found = workflows::read_one(&site.cluster(), &namespace, Some(&app_id), &id).await?;
-        found.instances[0].drop_payloads();
-        Ok(found)
+/// Reads the list of a namespace or of all, or else the instance that `one` names by its app ID and its own ID.
+async fn read(site: Arc<Site>, scope: Option<String>, one: Option<(String, String)>) -> Result<Workflows> {
+    let _turn = TURN.lock().await;
+    let (cluster, scope, filter) = (site.cluster(), scope.as_deref(), &Filter::default());
+    let Some((namespace, (app_id, id))) = scope.zip(one) else {
+        let query = workflows::Query { scope, app_id: None, id: None, filter, limit: workflows::LIMIT };
+        return workflows::read(&cluster, query).await;
     };
-    let snapshot = pages.get(vec![namespace.clone(), app_id.clone(), id.clone()], read, &options).await;
-    pages.show(&format!("{namespace} / {app_id} / {id}"), &options, &snapshot, |found| {
+    let mut found = workflows::read_one(&cluster, namespace, Some(&app_id), &id).await?;
+    found.instances[0].drop_payloads();
+    Ok(found)
+}
+
+async fn show(site: &Arc<Site>, options: &Options, scope: Option<&str>, one: Option<(String, String)>) -> Response {
+    let title = scope.zip(one.as_ref()).map_or("Workflows".into(), |(of, (app, id))| format!("{of} / {app} / {id}"));
+    let (key, is_list) = (format!("{scope:?} {one:?}"), one.is_none());
+    // Redirect to the URL without `again`, so that reloading the page does not read the stores once more.
+    if options.again {
+        site.workflows.forget(&key);
+        return Redirect::to(&options.query()).into_response();
+    }
+    let (reader, scope) = (site.clone(), scope.map(String::from));
+    let latest = site.workflows.visit(&key, move |_| read(reader.clone(), scope.clone(), one.clone())).await;
+    let content = part(&latest, |found| {
+        if is_list {
+            return site.blocks(&[found.counts_view(), found.wide_view()].concat(), options);
+        }
         let mut status = [found.gaps_view(), found.instances[0].view(found.read_at)].concat();
         let history = status.iter().position(|block| *block == Block::Heading("History".into())).unwrap_or_default();
         let rest = status.split_off(history);
-        html! { (site.blocks(&status, &options)) (timeline::draw(&found.instances[0], found.read_at)) (site.blocks(&rest, &options)) }
-    })
+        html! { (site.blocks(&status, options)) (timeline::draw(&found.instances[0], found.read_at)) (site.blocks(&rest, options)) }
+    });
+    respond(&Frame { is_snapshot: true, ..site.frame(&title, options, latest.time) }, &latest, &content)
+}
+
+pub async fn list(State(site): Shared, Query(options): Query<Options>) -> Response {
+    show(&site, &options, site.scope(&options), None).await
+}
+
+pub async fn one(State(site): Shared, Path((namespace, app_id, id)): Names, options: Query<Options>) -> Response {
+    if !site.shows(&namespace) {
+        return site.not_found("These pages do not show this namespace.");
+    }
+    show(&site, &options, Some(&namespace), Some((app_id, id))).await
 }

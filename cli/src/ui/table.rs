@@ -2,15 +2,17 @@
 
 use maud::{Markup, html};
 
-use super::cell::{class, link};
+use super::cell::{class, link, prose};
 use super::options::Options;
 use crate::core::output::view::Cell;
-use crate::core::output::words::printable;
 
 /// Max number of table rows on one page.
 const ROWS: usize = 200;
 /// The suffixes of durations, each with its length in milliseconds.
 const UNITS: [(&str, u64); 5] = [("ms", 1), ("s", 1_000), ("m", 60_000), ("h", 3_600_000), ("d", 86_400_000)];
+
+/// Returns what is drawn before the text of a cell, given the index of its row and the name of its column.
+type Plot<'a> = dyn Fn(usize, &str) -> Markup + 'a;
 
 /// The sort key of a cell's text, for natural ordering: numbers and durations compare by value, so `9` sorts before
 /// `10`, and `90s` before `2m`.
@@ -29,14 +31,15 @@ fn order(text: &str) -> Vec<(String, u64)> {
 
 /// Renders one cell. It carries its column's name in `data-column`, which the style sheet shows beside the value on a
 /// narrow screen.
-fn cell(cell: &Cell, column: &str, options: &Options, root: &str) -> Markup {
-    let text = printable(&cell.text);
-    let is_long = text.len() > 40 || (text.len() > 24 && text.contains(' '));
+fn cell(cell: &Cell, column: &str, plot: &Markup, options: &Options, root: &str) -> Markup {
+    let (text, length) = (prose(&cell.text), cell.text.len());
+    let is_long = length > 40 || (length > 32 && cell.text.contains(' '));
     let narrowed = || Options { namespace: cell.text.clone(), page: 0, ..options.clone() }.query();
     let page =
         (!cell.link.is_empty()).then(|| link(root, &cell.link)).or_else(|| (column == "namespace").then(narrowed));
     html! {
         td class=[class(cell.tone)] data-column=(column) {
+            (plot)
             @if let Some(page) = page { a.long[is_long] href=(page) { (text) } }
             @else if is_long { span.long { (text) } }
             @else { (text) }
@@ -52,11 +55,20 @@ fn head(column: &str, options: &Options) -> Markup {
     html! { th scope="col" aria-sort=[direction] { a href=(sorted.query()) { (column) } } }
 }
 
-pub fn table(columns: &[&str], rows: &[Vec<Cell>], options: &Options, root: &str) -> Markup {
-    let is_shown = |row: &'_ Vec<Cell>| options.accepts(&row.iter().map(|cell| &*cell.text).collect::<Vec<_>>());
-    let mut rows: Vec<_> = rows.iter().filter(|row| is_shown(row)).collect();
+/// The namespace that a row is about: the one in its column `namespace`, or else that of the first page it links to.
+fn namespace<'a>(columns: &[&str], row: &'a [Cell]) -> Option<&'a String> {
+    let named = columns.iter().position(|column| *column == "namespace").map(|at| &row[at].text);
+    named.or_else(|| row.iter().find_map(|cell| cell.link.get(1)))
+}
+
+pub fn table(columns: &[&str], rows: &[Vec<Cell>], plot: &Plot<'_>, options: &Options, root: &str) -> Markup {
+    let is_shown = |row: &[Cell]| {
+        (options.namespace.is_empty() || namespace(columns, row).is_none_or(|it| *it == options.namespace))
+            && options.accepts(&row.iter().map(|cell| &*cell.text).collect::<Vec<_>>())
+    };
+    let mut rows: Vec<_> = rows.iter().enumerate().filter(|(_, row)| is_shown(row)).collect();
     if let Some(column) = columns.iter().position(|column| *column == options.sort) {
-        rows.sort_by_cached_key(|row| order(&row[column].text));
+        rows.sort_by_cached_key(|(_, row)| order(&row[column].text));
         if options.descending {
             rows.reverse();
         }
@@ -68,7 +80,9 @@ pub fn table(columns: &[&str], rows: &[Vec<Cell>], options: &Options, root: &str
         @if let Some(shown) = rows.chunks(ROWS).nth(page) {
             div.scroll { table {
                 thead { tr { @for column in columns { (head(column, options)) } } }
-                tbody { @for row in shown { tr { @for (one, column) in row.iter().zip(columns) { (cell(one, column, options, root)) } } } }
+                tbody { @for (at, row) in shown { tr {
+                    @for (one, column) in row.iter().zip(columns) { (cell(one, column, &plot(*at, column), options, root)) }
+                } } }
             } }
             @if last > 0 {
                 p.pages {

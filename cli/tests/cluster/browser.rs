@@ -1,6 +1,7 @@
 //! The pages of `ui` in Chromium.
 
-use std::io::{BufRead as _, BufReader};
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::net::{TcpListener, TcpStream};
 use std::process::{Child, Stdio};
 
 use serde_json::json;
@@ -23,7 +24,7 @@ const COLOURS: &str = r"{
 struct Ui {
     process: Child,
     address: String,
-    _server: ApiServer,
+    server: Option<ApiServer>,
 }
 
 impl Ui {
@@ -31,7 +32,7 @@ impl Ui {
         let server = ApiServer::start(world);
         let mut process = server.dapr("ui --timeout 10m").stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
         let address = BufReader::new(process.stdout.take().unwrap()).lines().next().unwrap().unwrap();
-        Self { process, address, _server: server }
+        Self { process, address, server: Some(server) }
     }
 }
 
@@ -167,12 +168,11 @@ fn the_overview_leads_to_a_broken_app_and_its_component_and_a_phone_shows_the_fi
 
 #[test]
 #[ignore = "needs Chromium: run `make test-compat`"]
-fn sorting_the_namespace_and_the_pause_are_kept_and_only_a_request_reads_workflows_again() {
+fn sorting_the_namespace_and_the_pause_are_kept() {
     let mut world = apps::broken();
     let mut other = shop::app_pod("mail-0", "mail", "");
     other["metadata"]["namespace"] = json!("office");
     world.objects.push(other);
-    let asked = world.asked.clone();
     let (ui, mut browser) = (Ui::serve(world), Chromium::start());
     browser.open(&format!("{}apps", ui.address));
     assert_eq!([browser.count("tbody tr"), browser.count("meta[http-equiv]")], [4, 1]);
@@ -181,15 +181,81 @@ fn sorting_the_namespace_and_the_pause_are_kept_and_only_a_request_reads_workflo
     }
     let column = browser.evaluate("[...document.querySelectorAll('[data-column=app]')].map(cell => cell.textContent)");
     assert_eq!((column, browser.count("meta[http-equiv]")), (json!(["cart", "billing", "archive"]), 0));
+    for path in ["none", "apps?namespace=a/b"] {
+        assert_eq!(browser.open(&format!("{}{path}", ui.address)), 404);
+        assert_has(&browser.text(), &["Not found"]);
+    }
+}
 
+#[test]
+#[ignore = "needs Chromium: run `make test-compat`"]
+fn only_the_first_visit_and_a_request_read_workflows() {
+    let world = apps::broken();
+    let asked = world.asked.clone();
+    let (ui, mut browser) = (Ui::serve(world), Chromium::start());
+    browser.open(&format!("{}workflows", ui.address));
     let mut reads = |link| {
         asked.lock().unwrap().clear();
         browser.follow(link);
         !asked.lock().unwrap().is_empty()
     };
-    assert_eq!(["Workflows", "Workflows", "Read again", "Workflows"].map(&mut reads), [true, false, true, false]);
-    for path in ["none", "apps?namespace=a/b"] {
-        assert_eq!(browser.open(&format!("{}{path}", ui.address)), 404);
-        assert_has(&browser.text(), &["Not found"]);
+    assert_eq!(["Workflows", "Read again", "Workflows"].map(&mut reads), [false, true, false]);
+}
+
+/// Serves the metrics of a sidecar whose calls to the actor type `Order` all fail, and returns the port.
+fn failing_sidecar() -> u16 {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let port = listener.local_addr().unwrap().port();
+    std::thread::spawn(move || {
+        // The connections stay open, because the mock's forwarding would otherwise end before the answer is read.
+        let mut open = Vec::new();
+        for (count, mut stream) in (10..).step_by(10).zip(listener.incoming().flatten()) {
+            BufReader::new(&stream).lines().map_while(Result::ok).find(String::is_empty);
+            let page = format!(
+                "dapr_http_server_request_count{{path=\"/v1.0/actors/Order/1/method/a\",status=\"500\"}} {count}\n"
+            );
+            drop(write!(stream, "HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{page}", page.len()));
+            open.push(stream);
+        }
+    });
+    port
+}
+
+#[test]
+#[ignore = "needs Chromium: run `make test-compat`"]
+fn an_open_page_learns_what_fails_since_when_and_how_badly_and_still_shows_it_without_the_api_server() {
+    let mut objects = vec![shop::app_pod("desk-0", "desk", "")];
+    objects[0]["spec"]["containers"][0]["ports"] = json!([{"name": "dapr-metrics", "containerPort": 9090}]);
+    let mut world = World { objects, servers: [(9090, failing_sidecar())].into(), ..World::default() };
+    world.pages.insert("desk-0:3501/v1.0/metadata".into(), json!({}));
+    let (mut ui, mut browser) = (Ui::serve(world), Chromium::start());
+    browser.open(&ui.address);
+    let failure = ["shop desk actors Order before ", "/s 100.0%", "the actor type Order fails"];
+    browser.await_text(failure[0]);
+    assert_has(&browser.text(), &failure);
+    let bars = "document.querySelector('[data-column=errors] path:not(.read)').getBoundingClientRect().height";
+    assert_eq!(browser.evaluate(bars), 20);
+    for link in ["desk", "Map"] {
+        browser.follow(link);
+        assert_has(&browser.text(), &["Order error · actor type", "/s · 100.0%", "degraded · CallsFail", failure[0]]);
+        assert_eq!(browser.count("svg path.fails"), 1);
+        assert_readable(&mut browser, &format!("outage-{}", link.to_lowercase()));
     }
+
+    browser.follow("Overview");
+    ui.server = None;
+    assert_eq!(browser.await_text("since then: cannot list the pods"), 200);
+    assert_has(&browser.text(), &failure);
+}
+
+#[test]
+#[ignore = "needs Chromium: run `make test-compat`"]
+fn a_hanging_check_does_not_hold_up_the_broken_apps() {
+    let ui = Ui::serve(World { hanging: vec!["customresourcedefinitions"], ..apps::broken() });
+    let mut browser = Chromium::start();
+    browser.open(&format!("{}apps", ui.address));
+    let mut stream = TcpStream::connect(ui.address.split('/').nth(2).unwrap()).unwrap();
+    write!(stream, "GET {} HTTP/1.0\r\nhost: localhost\r\n\r\n", ui.address).unwrap();
+    let page = std::io::read_to_string(stream).unwrap();
+    assert_has(&page, &["202 Accepted", "daprd exits because the Component orders", "Reading the cluster"]);
 }

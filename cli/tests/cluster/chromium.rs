@@ -4,7 +4,7 @@ use std::io::{BufRead as _, BufReader, Write as _};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{Receiver, channel};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
@@ -77,12 +77,14 @@ impl Chromium {
         self.events.iter().filter(move |event| event["method"] == method).map(|event| &event["params"])
     }
 
-    /// Returns the status of the page to which the action leads.
+    /// Returns the status of the page to which the action leads. A page with the status 202 reloads itself until it is
+    /// complete, and that is awaited.
     fn load(&mut self, action: impl FnOnce(&mut Self)) -> u64 {
         self.events.clear();
         action(self);
         let status = |browser: &Self| {
-            let page = browser.events("Network.responseReceived").find(|event| event["type"] == "Document")?;
+            let is_page = |event: &&Value| event["type"] == "Document" && event["response"]["status"] != 202;
+            let page = browser.events("Network.responseReceived").find(is_page)?;
             let mut loads = browser.events("Page.loadEventFired");
             loads.find(|load| load["timestamp"].as_f64() > page["timestamp"].as_f64())?;
             page["response"]["status"].as_u64()
@@ -97,6 +99,18 @@ impl Chromium {
 
     pub fn open(&mut self, url: &str) -> u64 {
         self.load(|browser| drop(browser.call("Page.navigate", &json!({ "url": url }))))
+    }
+
+    /// Waits until the page has reloaded itself with this text, and returns its status.
+    pub fn await_text(&mut self, text: &str) -> u64 {
+        let began = Instant::now();
+        loop {
+            let (status, shown) = (self.load(|_| {}), self.text());
+            if shown.contains(text) {
+                return status;
+            }
+            assert!(began.elapsed() < TIMEOUT, "{text} is not in: {shown}");
+        }
     }
 
     /// Follows the first link whose text begins with this.

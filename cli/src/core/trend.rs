@@ -1,0 +1,96 @@
+//! The rate, errors and latency of the requests between an app and one peer, over the last quarter of an hour.
+
+use jiff::{SignedDuration, Timestamp};
+
+use super::output::view::{Cell, Tone};
+use super::output::words::span;
+
+/// For how long the web pages remember.
+pub const REMEMBERED: SignedDuration = SignedDuration::from_mins(15);
+
+/// The requests between two readings.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub struct Point {
+    pub from: Timestamp,
+    pub to: Timestamp,
+    /// Requests per second.
+    pub rate: f64,
+    /// The fraction of the requests that ended in an error. `None` without requests.
+    pub errors: Option<f64>,
+    pub p95_ms: Option<f64>,
+}
+
+/// A run of points with errors. Points without requests do not interrupt it.
+#[derive(Clone, Copy, Debug)]
+pub struct Errors {
+    pub began: Timestamp,
+    /// Whether the run was there at the first look, and so may be older than `began`.
+    pub may_be_older: bool,
+    pub last: Timestamp,
+    /// Whether a point with requests and without errors has followed.
+    pub has_ended: bool,
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct Trend {
+    /// The oldest first.
+    pub points: Vec<Point>,
+    /// The latest run of errors, which may have begun before the oldest point.
+    pub errors: Option<Errors>,
+}
+
+impl Point {
+    /// The point for the requests of both. Its latency is the higher one.
+    pub fn with(self, other: Self) -> Self {
+        let (rate, failed) = (self.rate + other.rate, |it: Self| it.rate * it.errors.unwrap_or_default());
+        let p95_ms = self.p95_ms.into_iter().chain(other.p95_ms).reduce(f64::max);
+        Self { rate, errors: (rate > 0.0).then(|| (failed(self) + failed(other)) / rate), p95_ms, ..self }
+    }
+
+    /// The rate, the errors and the latency.
+    pub fn cells(self) -> [Cell; 3] {
+        let errors =
+            |part| Cell::toned(format!("{:.1}%", 100.0 * part), if part > 0.0 { Tone::Bad } else { Tone::Plain });
+        let latency = Cell::or_none(self.p95_ms.map(|time: f64| format!("{}ms", time.ceil())));
+        [format!("{:.1}/s", self.rate).into(), self.errors.map_or_else(Cell::none, errors), latency]
+    }
+}
+
+impl Errors {
+    pub fn cell(self, now: Timestamp) -> Cell {
+        let [began, last] = [self.began, self.last].map(|time| time.strftime("%H:%M:%S"));
+        let (before, over) = if self.may_be_older { ("before ", "over ") } else { ("", "") };
+        if self.has_ended {
+            return Cell::toned(format!("{before}{began}, until {last}"), Tone::Muted);
+        }
+        Cell::toned(format!("{before}{began} ({over}{})", span(now.duration_since(self.began))), Tone::Bad)
+    }
+}
+
+impl Trend {
+    /// Adds the newest point. `watched` is the time since which the sidecars have been read without a long break.
+    pub fn push(&mut self, point: Point, watched: Timestamp) {
+        match (&mut self.errors, point.errors.map(|part| part > 0.0)) {
+            (Some(run), Some(true)) if !run.has_ended => run.last = point.to,
+            (run, Some(true)) => {
+                let (began, last) = (point.from, point.to);
+                *run = Some(Errors { began, may_be_older: began <= watched, last, has_ended: false });
+            }
+            (Some(run), Some(false)) => run.has_ended = true,
+            _ => {}
+        }
+        self.points.push(point);
+    }
+
+    /// The last point, if it is that of the reading at `time`.
+    pub fn at(&self, time: Timestamp) -> Option<Point> {
+        self.points.last().copied().filter(|point| point.to == time)
+    }
+
+    /// Drops what is older than `REMEMBERED`, and returns whether any requests are left.
+    pub fn forget(&mut self, now: Timestamp) -> bool {
+        self.points.retain(|point| now.duration_since(point.to) < REMEMBERED);
+        self.errors.take_if(|run| now.duration_since(run.last) >= REMEMBERED);
+        self.points.iter().any(|point| point.rate > 0.0)
+    }
+}
