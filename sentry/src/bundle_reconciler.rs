@@ -1,7 +1,7 @@
 //! Keeps three versions of the trust bundle in agreement: the stored one in the Secret or in files, its public copy in
 //! the ConfigMap, and the one that this replica signs with.
 //!
-//! [`crate::core::bundle::reconcile`] makes all decisions; this module reads, writes and waits. The store is checked every
+//! [`crate::core::reconcile`] makes all decisions; this module reads, writes and waits. The store is checked every
 //! few seconds, so a change needs no restart and closes no connection. Errors never remove the bundle in use.
 
 use std::sync::Arc;
@@ -15,12 +15,12 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::clock::{ApiClock, unix_now};
 use crate::core::bundle::Bundle;
 use crate::core::bundle::error::BundleError;
-use crate::core::bundle::reconcile::{
-    Action, JwtRules, JwtSource, Problem, ReplicaState, X509Source, next_action, wanted_copy,
-};
 use crate::core::bundle::snapshot::{Snapshot, StoredRotation};
 use crate::core::issuance::validity::Lifetimes;
 use crate::core::keys::{PrivateKey, PrivateKeyError};
+use crate::core::reconcile::{
+    Action, JwtRules, JwtSource, Problem, ReplicaState, X509Source, next_action, wanted_copy,
+};
 use crate::core::tokens::jwks::JwtBundle;
 use crate::core::tokens::jwt::Algorithm;
 use crate::crypto::{self, CryptoError};

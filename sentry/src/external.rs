@@ -21,10 +21,10 @@ use runtime::{Backoff, BoxError, CancellationToken};
 use tokio::time::{sleep, timeout};
 
 use crate::clock::ApiClock;
+use crate::core::authority::issuer_failure::{Cause, Failure};
+use crate::core::authority::issuer_record::IssuerRecord;
 use crate::core::bundle::snapshot::Snapshot;
 use crate::core::bundle::{StoredX509, X509Bundle};
-use crate::core::external::issuer_failure::{Cause, Failure};
-use crate::core::external::issuer_record::IssuerRecord;
 use crate::core::external::{self, Adoption};
 use crate::core::issuance::dns_names::{ClusterNames, all_dns_names};
 use crate::core::issuance::profile::issuer_request;

@@ -12,12 +12,12 @@ use rustls_pki_types::{CertificateDer, UnixTime};
 use tokio::sync::watch;
 
 use crate::clock::{ApiClock, unix_now};
-use crate::core::bundle::reconcile::Problem;
 use crate::core::bundle::{Bundle, X509Bundle};
 use crate::core::issuance::approval::Approved;
 use crate::core::issuance::profile::{Leaf, Serial};
 use crate::core::issuance::validity::{IssuerExpiring, Lifetimes, Validity, leaf_validity};
 use crate::core::keys::{PublicKey, pem_block};
+use crate::core::reconcile::Problem;
 use crate::crypto::{self, CryptoError};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]

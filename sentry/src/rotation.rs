@@ -14,8 +14,8 @@ use tokio::time::Instant;
 
 use crate::clock::ApiClock;
 use crate::cluster_cache::{AnchorWatch, ClusterCache};
+use crate::core::authority::issuer_record::IssuerRecord;
 use crate::core::bundle::Bundle;
-use crate::core::external::issuer_record::IssuerRecord;
 use crate::core::issuance::validity::Lifetimes;
 use crate::core::rotation::{self, Blocked, Change, Phase, Plan, PodCount, Settings, Step, View, moves};
 use crate::crypto::CryptoError;

@@ -4,14 +4,13 @@
 //! Loading validates the material, and parses everything that signing needs. So an [`X509Bundle`] is known to have a
 //! matching key and a chain to one of its anchors. `Debug` does not print the key.
 //!
-//! [`snapshot`] has the stored form of the bundle, and [`reconcile`] decides what a replica does if that differs from
-//! the bundle that it uses.
+//! [`snapshot`] has the stored form of the bundle, and [`reconcile`](super::reconcile) decides what a replica does
+//! if that differs from the bundle that it uses.
 
 pub mod ca_certificate;
 pub mod certificate_id;
 pub mod error;
 pub mod lineage;
-pub mod reconcile;
 pub mod snapshot;
 
 use super::issuance::signer::Signer;

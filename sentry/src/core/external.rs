@@ -13,20 +13,14 @@
 //! replaced while a rotation announces its new root, and an expired issuer below another root is replaced without a
 //! move, but only if the user allows an outage.
 
-mod answer;
-pub mod certificate_request;
-pub mod issuer_failure;
-pub mod issuer_record;
-
-pub use answer::PinnedRoots;
-
+use super::authority::PinnedRoots;
+use super::authority::issuer_failure::{Cause, Failure};
+use super::authority::issuer_record::IssuerRecord;
 use super::bundle::X509Bundle;
 use super::bundle::error::BundleError;
 use super::bundle::lineage::Lineage;
 use super::bundle::snapshot::{Snapshot, StoredRotation};
 use super::rotation::{self, Phase, RENEW, moves};
-use issuer_failure::{Cause, Failure};
-use issuer_record::IssuerRecord;
 
 /// Min age of a new issuer before it signs, in seconds. Even healthy clocks of the replicas and the API server may
 /// differ by this much.
@@ -45,7 +39,7 @@ pub struct Policy {
 /// needed but has to wait.
 ///
 /// Returns false for an empty bundle, and for one that is invalid for another reason than its expiry, because
-/// [`super::bundle::reconcile`] decides about those.
+/// [`super::reconcile`] decides about those.
 pub fn needs_issuer(snapshot: &Snapshot, policy: &Policy, now: i64) -> Result<bool, Failure> {
     let Some(lineage) = replaceable(snapshot, now) else { return needs_announced(snapshot, policy, now) };
     if !policy.roots.sign(&lineage) {

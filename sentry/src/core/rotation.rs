@@ -11,6 +11,18 @@
 //! root accept the new issuer. Without one, Announce also waits until all pods trust the new root, unless the user
 //! allows an outage or the old CA is about to expire. A *move* is a rotation to or from an external authority's root,
 //! and counts as begun by the user; see also [`moves`].
+//!
+//! The arrows of this diagram are named after the [`Change`] that a step reports:
+//!
+//! ```text
+//!                  Announced                 Signing, SigningUnbridged
+//! ┌─────────────┐ ───────────► ┌──────────┐ ───────────────────────────► ┌──────┐ ──┐ GivesWayAt, Resumed,
+//! │ no rotation │              │ Announce │                              │ Sign │   │ or a return to the
+//! └─────────────┘ ◄─────────── └──────────┘                              └──────┘ ◄─┘ old root
+//!        ▲         Cancelled, TakenBack, Abandoned                           │
+//!        └───────────────────────────────────────────────────────────────────┘
+//!          Retired: the old root is removed. Kept, GaveWay: it stays among the anchors. Abandoned.
+//! ```
 
 mod decision;
 pub mod held_roots;
@@ -21,12 +33,12 @@ mod state;
 pub use decision::{Blocked, Change, NewRoot, Phase, Plan, PodCount, RENEW, Settings, Step, Trigger, View};
 pub use state::ended_keeping;
 
+use super::authority::issuer_record::IssuerRecord;
 use super::bundle::ca_certificate::CaCertificate;
 use super::bundle::certificate_id::{CertificateId, pem_without};
 use super::bundle::error::BundlePart;
 use super::bundle::snapshot::Snapshot;
 use super::bundle::{StoredX509, X509Bundle};
-use super::external::issuer_record::IssuerRecord;
 use state::{Course, State, former_roots, without_rotation};
 
 /// Warnings about pods that trust only the old root begin this many seconds before those pods stop working.

@@ -1,6 +1,6 @@
 //! The interface to an external authority, such as OpenBao or cert-manager, that signs sentry's issuer certificate.
 
-use crate::core::external::issuer_failure::Failure;
+use crate::core::authority::issuer_failure::Failure;
 use crate::core::keys::PublicKey;
 
 /// A certificate authority outside of sentry.

@@ -15,10 +15,10 @@ use tokio::time::{Instant, sleep};
 
 use super::authority::{Answer, Authority, Request};
 use super::config::IssuerRef;
+use crate::core::authority::certificate_request::{Progress, progress};
+use crate::core::authority::issuer_failure::{Cause, Failure};
 use crate::core::bundle::ca_certificate::CaCertificate;
 use crate::core::bundle::error::BundlePart;
-use crate::core::external::certificate_request::{Progress, progress};
-use crate::core::external::issuer_failure::{Cause, Failure};
 use crate::crypto::sha256;
 
 /// Name of the CertificateRequest. It must match `resourceNames` in sentry's RBAC rules in the chart.

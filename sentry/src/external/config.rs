@@ -8,7 +8,8 @@ use http::{HeaderValue, Uri};
 use literals::duration::GoDuration;
 
 use crate::args::{CertManagerArgs, ExternalArgs, OpenBaoArgs};
-use crate::core::external::{PinnedRoots, Policy};
+use crate::core::authority::PinnedRoots;
+use crate::core::external::Policy;
 
 /// Min value of `--external-issuer-lifetime`. An issuer is renewed after a third of its lifetime, and that must happen
 /// before its last two minutes, in which it signs nothing.

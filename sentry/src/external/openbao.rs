@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 
 use super::authority::{Answer, Authority, Request};
 use super::config::OpenBaoConfig;
-use crate::core::external::issuer_failure::{Cause, Failure};
+use crate::core::authority::issuer_failure::{Cause, Failure};
 use crate::core::issuance::profile::ISSUER_NAME;
 use crate::https;
 

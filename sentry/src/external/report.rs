@@ -5,9 +5,9 @@
 
 use runtime::events::Severity;
 
+use crate::core::authority::issuer_failure::Failure;
+use crate::core::authority::issuer_record::IssuerRecord;
 use crate::core::bundle::snapshot::Snapshot;
-use crate::core::external::issuer_failure::Failure;
-use crate::core::external::issuer_record::IssuerRecord;
 use crate::core::issuance::validity::date;
 use crate::events::Events;
 

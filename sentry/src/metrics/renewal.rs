@@ -10,8 +10,8 @@ use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::gauge::ConstGauge;
 
 use crate::clock::unix_now;
-use crate::core::external::issuer_failure::Cause;
-use crate::core::external::issuer_record::Renewal;
+use crate::core::authority::issuer_failure::Cause;
+use crate::core::authority::issuer_record::Renewal;
 
 /// The collector of the renewal metrics. Clones share the same data.
 #[derive(Debug, Clone, Default)]

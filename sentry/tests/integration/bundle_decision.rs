@@ -5,11 +5,11 @@ use std::sync::LazyLock;
 
 use proptest::prelude::*;
 use sentry::clock::unix_now;
-use sentry::core::bundle::reconcile::{Action, JwtRules, JwtSource, Problem, ReplicaState, X509Source, next_action};
 use sentry::core::bundle::snapshot::{PublicCopy, Snapshot};
 use sentry::core::bundle::{Bundle, StoredX509, X509Bundle};
 use sentry::core::issuance::validity::Lifetimes;
 use sentry::core::keys::PrivateKey;
+use sentry::core::reconcile::{Action, JwtRules, JwtSource, Problem, ReplicaState, X509Source, next_action};
 use sentry::core::tokens::jwks::JwtBundle;
 use sentry::new_ca::generate_ca;
 

@@ -6,7 +6,7 @@ mod site;
 
 use rcgen::{BasicConstraints, CertificateParams, GeneralSubtree, IsCa, NameConstraints};
 use sentry::args::Args;
-use sentry::core::external::issuer_record::IssuerRecord;
+use sentry::core::authority::issuer_record::IssuerRecord;
 use sentry::core::external::valid_since;
 use sentry::core::rotation::{self, Change, Phase, Settings, Step, Trigger};
 

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use prometheus_client::registry::Registry;
 use sentry::clock::{ApiClock, unix_now};
+use sentry::core::authority::issuer_record::Renewal;
 use sentry::core::bundle::X509Bundle;
-use sentry::core::external::issuer_record::Renewal;
 use sentry::metrics::{Metrics, Outcome, PhaseLabel, Reason};
 
 use crate::support::Ca;

@@ -7,12 +7,12 @@ use identity::{SpiffeId, TrustAnchors};
 use rustls_pki_types::{CertificateDer, UnixTime};
 use sentry::clock::unix_now;
 use sentry::core::bundle::certificate_id::CertificateId;
-use sentry::core::bundle::reconcile::wanted_copy;
 use sentry::core::bundle::snapshot::{PublicCopy, Snapshot};
 use sentry::core::bundle::{StoredX509, X509Bundle};
 use sentry::core::issuance::profile::Leaf;
 use sentry::core::issuance::validity::{Lifetimes, leaf_validity};
 use sentry::core::keys::PrivateKey;
+use sentry::core::reconcile::wanted_copy;
 use sentry::core::rotation::{
     self, Blocked, Change, NewRoot, Phase, Plan, PodCount, Settings, Step, Trigger, View, plan,
 };

@@ -6,10 +6,10 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::core::authority::PinnedRoots;
 use crate::core::bundle::X509Bundle;
 use crate::core::bundle::certificate_id::CertificateId;
 use crate::core::bundle::snapshot::Snapshot;
-use crate::core::external::PinnedRoots;
 
 /// The command that asks an external authority for a new issuer.
 pub const RENEW: &str = "renew";

@@ -11,12 +11,12 @@
 
 use super::decision::{Change, Phase, Step, Trigger, View};
 use super::state::{Course, State, ended_keeping, without_rotation};
+use crate::core::authority::issuer_record::{IssuerRecord, Renewal};
 use crate::core::bundle::ca_certificate::CaCertificate;
 use crate::core::bundle::certificate_id::CertificateId;
 use crate::core::bundle::error::BundlePart;
 use crate::core::bundle::lineage::Lineage;
 use crate::core::bundle::snapshot::Snapshot;
-use crate::core::external::issuer_record::{IssuerRecord, Renewal};
 use crate::core::rotation::removed_roots;
 
 /// Whether this issuer matches the configuration. With an external authority, it must chain to a pinned root. Without

@@ -15,9 +15,9 @@ use rcgen::{
 use rustls_pki_types::{CertificateDer, UnixTime};
 use sentry::args::Args;
 use sentry::clock::{ApiClock, unix_now};
+use sentry::core::authority::issuer_failure::{Cause, Failure};
 use sentry::core::bundle::snapshot::Snapshot;
 use sentry::core::bundle::{StoredX509, X509Bundle};
-use sentry::core::external::issuer_failure::{Cause, Failure};
 use sentry::core::issuance::dns_names::ClusterNames;
 use sentry::core::issuance::profile::Leaf;
 use sentry::core::issuance::validity::{Lifetimes, Validity};

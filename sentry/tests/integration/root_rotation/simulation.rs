@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use proptest::prelude::*;
-use sentry::core::bundle::reconcile::{Action, JwtRules, ReplicaState, next_action};
 use sentry::core::bundle::snapshot::StoredRotation;
+use sentry::core::reconcile::{Action, JwtRules, ReplicaState, next_action};
 
 use super::*;
 

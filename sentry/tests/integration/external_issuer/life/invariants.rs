@@ -1,11 +1,11 @@
 //! What must hold at every moment. The alerts and the plugin are models of `charts/dapr/files/alerts.yaml` and of
 //! `kubectl dapr check`, which see only what sentry publishes.
 
+use sentry::core::authority::issuer_record::IssuerRecord;
 use sentry::core::bundle::ca_certificate::CaCertificate;
 use sentry::core::bundle::certificate_id::CertificateId;
-use sentry::core::bundle::reconcile::wanted_copy;
 use sentry::core::bundle::snapshot::{PublicCopy, Snapshot};
-use sentry::core::external::issuer_record::IssuerRecord;
+use sentry::core::reconcile::wanted_copy;
 use sentry::core::rotation::{self, Phase};
 
 use super::super::site::{Chain, DAY, SETTLE};

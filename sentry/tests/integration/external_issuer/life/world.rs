@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use rcgen::{BasicConstraints, IsCa};
+use sentry::core::authority::issuer_record::IssuerRecord;
 use sentry::core::bundle::certificate_id::CertificateId;
-use sentry::core::external::issuer_record::IssuerRecord;
 use sentry::core::rotation::{self, Change as Written, NewRoot, Settings, Step};
 
 use super::super::site::{Answer, Chain, DAY, EXTERNAL, Pki, Replica, SETTLE, Site};

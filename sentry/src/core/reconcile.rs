@@ -8,9 +8,9 @@
 //!
 //! A write fails if the Secret has changed since it was read. The replica then decides again.
 
-use super::error::BundleError;
-use super::snapshot::{PublicCopy, Snapshot};
-use super::{Bundle, X509Bundle};
+use crate::core::bundle::error::BundleError;
+use crate::core::bundle::snapshot::{PublicCopy, Snapshot};
+use crate::core::bundle::{Bundle, X509Bundle};
 use crate::core::issuance::validity::date;
 use crate::core::keys::KeyType;
 use crate::core::rotation;

@@ -1,11 +1,11 @@
 //! Builds a trust bundle from the certificates that an external authority returns. The issuer must chain to a root that
 //! the user has pinned; a root in the answer itself is never trusted.
 
+use crate::core::authority::issuer_failure::Failure;
 use crate::core::bundle::ca_certificate::CaCertificate;
 use crate::core::bundle::error::{BundleError, BundlePart};
 use crate::core::bundle::lineage::Lineage;
 use crate::core::bundle::{StoredX509, X509Bundle};
-use crate::core::external::issuer_failure::Failure;
 use crate::core::issuance::validity::MIN_REMAINING_SECS;
 use crate::core::keys::PrivateKey;
 
@@ -21,7 +21,7 @@ impl PinnedRoots {
         CaCertificate::read_anchors(pem.as_bytes()).map(Self)
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = &CaCertificate> {
+    pub(in crate::core) fn iter(&self) -> impl Iterator<Item = &CaCertificate> {
         self.0.iter()
     }
 
