@@ -11,11 +11,16 @@
 //! Only the earliest jobs of audiences with a stream are in memory, up to a size called the *window*. The others are
 //! [read](windows) from disk later. Jobs in flight or at a limit are [stubs](Job::stub), without large content.
 
+mod connections;
 mod deliveries;
+mod handover;
+mod import_wait;
+mod in_flight_limit;
 mod invariants;
+mod refill;
 mod windows;
 
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::collections::HashSet;
 use std::mem;
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,19 +28,22 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use super::event::{Command, Event};
-use super::job_queues::{JobQueues, Queue};
+use super::job_queues::JobQueues;
 use super::limiter::{LimitKey, LimitState, Limiter};
-use super::streams::{StreamId, Streams, Watch};
+use super::streams::Streams;
 use crate::core::cluster::authority::HostList;
 use crate::core::model::job::{Job, Trigger};
 use crate::core::model::key::Audience;
-use crate::core::model::plan::{Counter, Outcome, Progress};
+use crate::core::model::plan::{Outcome, Progress};
 use crate::core::now::Now;
-use crate::core::state::job_view::Portion;
 use crate::core::state::jobs::{Change, JobRecord};
 use deliveries::{Deliveries, Delivery};
+use handover::Handover;
+pub use import_wait::IMPORT_PAUSE;
+use import_wait::ImportWait;
+use in_flight_limit::InFlightLimit;
+pub use in_flight_limit::MAX_UNDER_WAY;
 pub use invariants::Violation;
-use schedule::Schedule;
 use windows::Windows;
 
 /// Maximum number of jobs that one step delivers, so that many due jobs do not delay other events.
@@ -46,24 +54,6 @@ pub const SIZE_AT_ONCE: usize = 1 << 20;
 /// The default window: how many bytes of jobs the queue of one audience holds in memory. Beyond that, the latest jobs
 /// stay on disk. When less than a quarter of the window is left, another quarter is read.
 pub const WINDOW: usize = 8 << 20;
-/// Memory budget of a namespace, in windows. While its queues together exceed it, each queue is trimmed to a narrow
-/// window, and new jobs are queued without content. Reads already use the narrow window above one window less.
-const NAMESPACE_WINDOWS: usize = 4;
-/// The narrow window is the normal one divided by this number: 8 KiB by default.
-const NARROW: usize = 1024;
-/// Bounds the number of jobs per actor type that wait for a concurrency key. The bound is the window in bytes divided
-/// by this number, about a million by default. Above it, no more jobs of that type are read. Above twice the bound,
-/// further jobs are evicted and read from disk later.
-const LIMITED_SHARE: usize = 8;
-/// Maximum number of deliveries in flight per audience. A namespace may have twice as many in total.
-pub const MAX_UNDER_WAY: usize = 50_000;
-/// Number of deliveries in flight that each audience is allowed even while its namespace is at its limit.
-const ALWAYS_UNDER_WAY: usize = 16;
-/// Maximum bytes of the jobs that a new leader holds back (see `Dispatcher::held`). While it is reached, the queues are
-/// not refilled from disk.
-const MAX_HELD: usize = 32 << 20;
-/// Idle timeout of `dapr scheduler import`. An import counts as finished after this long without a write.
-pub const IMPORT_PAUSE: Duration = Duration::from_secs(10);
 
 /// The delivery state of the leader. A new one is created for each leadership.
 #[derive(Debug)]
@@ -71,38 +61,17 @@ pub struct Dispatcher {
     windows: Windows,
     /// The size of a window in bytes; see [`WINDOW`].
     window: usize,
-    /// Audiences whose next read from disk is postponed until `held_size` is below `MAX_HELD`.
-    postponed: BTreeSet<Audience>,
-    /// Deliveries whose result has been proposed, but not yet applied from the log.
-    resting: HashSet<Trigger>,
-    /// While an import runs: the uptime at which it counts as finished, and the audiences whose deliveries wait for
-    /// that.
-    import: Option<(Duration, BTreeSet<Audience>)>,
+    queues: JobQueues,
+    streams: Streams,
     /// How long to wait for an unreachable replica to return before its deliveries are repeated on other streams.
     hold: Duration,
-    queues: JobQueues,
-    /// Due jobs that are held back until `release`, because an earlier leader may have delivered them on streams that
-    /// have not been reported yet.
-    held: Queue,
-    /// Total size of the jobs in `held`, in bytes.
-    held_size: usize,
-    /// The uptime at which a new leader stops waiting for stream reports. Then the jobs in `held` are released, and
-    /// jobs with a concurrency limit may start.
-    release: Duration,
-    /// Deliveries that need not be held back before `release`. They became possible only during this leadership, so no
-    /// other leader can have made them.
-    fresh: BTreeSet<Trigger>,
-    limiter: Limiter,
-    streams: Streams,
-    /// Audiences that wait because all their streams are on congested replicas.
-    blocked: BTreeSet<Audience>,
     deliveries: Deliveries,
-    /// The limit of deliveries in flight per audience; see [`MAX_UNDER_WAY`].
-    most_under_way: usize,
-    /// Audiences that wait because too many deliveries are in flight, by namespace.
-    crowded: HashMap<Arc<str>, BTreeSet<Audience>>,
-    /// The streams of unreachable replicas, each with the uptime from which it counts as closed.
-    losses: BTreeSet<(Duration, StreamId)>,
+    /// Deliveries whose result has been proposed, but not yet applied from the log.
+    resting: HashSet<Trigger>,
+    limiter: Limiter,
+    in_flight_limit: InFlightLimit,
+    handover: Handover,
+    import: ImportWait,
     /// The wall clock at the last step.
     clock: Timestamp,
     commands: Vec<Command>,
@@ -114,22 +83,15 @@ impl Dispatcher {
         Self {
             windows: Windows::default(),
             window: WINDOW,
-            postponed: BTreeSet::new(),
-            resting: HashSet::new(),
-            import: None,
-            hold,
             queues: JobQueues::default(),
-            held: Queue::new(),
-            held_size: 0,
-            release: now.uptime + hold,
-            fresh: BTreeSet::new(),
-            limiter: Limiter::closed(),
             streams: Streams::default(),
-            blocked: BTreeSet::new(),
+            hold,
             deliveries: Deliveries::default(),
-            most_under_way: MAX_UNDER_WAY,
-            crowded: HashMap::new(),
-            losses: BTreeSet::new(),
+            resting: HashSet::new(),
+            limiter: Limiter::closed(),
+            in_flight_limit: InFlightLimit::of(MAX_UNDER_WAY),
+            handover: Handover::until(now.uptime + hold),
+            import: ImportWait::default(),
             clock: now.clock,
             commands: Vec::new(),
         }
@@ -138,9 +100,8 @@ impl Dispatcher {
     /// Sets how long after `now` this new leader waits for stream reports. Until then it holds back jobs that an
     /// earlier leader may have delivered.
     #[must_use]
-    pub fn released_after(mut self, now: Now, hold: Duration) -> Self {
-        self.release = now.uptime + hold;
-        self
+    pub fn released_after(self, now: Now, hold: Duration) -> Self {
+        Self { handover: Handover::until(now.uptime + hold), ..self }
     }
 
     /// Overrides the window: the bytes of jobs that are queued in memory per audience.
@@ -151,8 +112,8 @@ impl Dispatcher {
 
     /// Overrides the maximum number of deliveries in flight per audience.
     #[must_use]
-    pub fn with_most_under_way(self, most_under_way: usize) -> Self {
-        Self { most_under_way, ..self }
+    pub fn with_most_under_way(self, max: usize) -> Self {
+        Self { in_flight_limit: InFlightLimit::of(max), ..self }
     }
 
     /// Updates the list of replicas. It says which hash places the actors of each namespace, and so which sidecar
@@ -188,7 +149,7 @@ impl Dispatcher {
                 }
             }
             Event::Read(portion) => self.load(portion),
-            Event::Importing => self.import.get_or_insert_default().0 = now + IMPORT_PAUSE,
+            Event::Importing => self.import.note_write(now),
             Event::Changed(changes) => changes.into_iter().for_each(|change| self.apply(change)),
             Event::Opened { stream, watch, is_paused, under_way, outdated } => {
                 self.open(stream, &watch, under_way, &outdated);
@@ -207,74 +168,16 @@ impl Dispatcher {
                 for ended in self.streams.of_replica(replica).difference(&streams) {
                     self.close(*ended);
                 }
-                self.lose_replica(replica, now);
+                self.streams.lose(replica, now + self.hold);
             }
-            Event::ReplicaLost { replica } => self.lose_replica(replica, now),
-            Event::ReplicaCongested { replica } => self.streams.set_congested(replica, true),
+            Event::ReplicaLost { replica } => self.streams.lose(replica, now + self.hold),
+            Event::ReplicaCongested { replica } => self.streams.begin_congestion(replica),
             Event::CongestionEnded { replica } => {
-                self.streams.set_congested(replica, false);
-                for audience in mem::take(&mut self.blocked) {
-                    self.queues.wake(&audience);
-                }
+                let blocked = self.streams.end_congestion(replica);
+                self.wake(blocked);
             }
-            Event::AllStreamsReported => self.release = self.release.min(now),
+            Event::AllStreamsReported => self.handover.end_at(now),
             Event::Tick => {}
-        }
-    }
-
-    /// Queues the jobs that were read from disk, without duplicating those that the dispatcher already has.
-    fn load(&mut self, portion: Portion) {
-        let audience = portion.read.audience.clone();
-        self.commands.extend(portion.parked.iter().filter_map(parked));
-        for job in self.windows.received(portion).into_values() {
-            if self.windows.includes(&job, self.clock) {
-                self.remove_waiting(&job);
-                self.enqueue(job);
-            }
-        }
-        self.trim(&audience);
-    }
-
-    /// Adds a stored job to its queue, unless it is in flight or its result is being replicated.
-    fn enqueue(&mut self, job: Arc<Job>) {
-        if !self.deliveries.has(&job.trigger()) && !self.resting.contains(&job.trigger()) {
-            let size = self.queues.size_of_namespace(&job.spec.target.audience.namespace) + job.spec.inline_size();
-            self.queues.insert(if size / NAMESPACE_WINDOWS > self.window { job.stub() } else { job });
-        }
-    }
-
-    /// The window of an audience in bytes. It is the narrow one while the queues of its namespace together exceed
-    /// `windows` normal windows.
-    fn window_of(&self, audience: &Audience, windows: usize) -> usize {
-        let is_narrow = self.queues.size_of_namespace(&audience.namespace) / windows > self.window;
-        if is_narrow { (self.window / NARROW).max(4) } else { self.window }
-    }
-
-    /// Evicts the latest jobs from a queue that exceeds its window, and requests a read if the queue has run low.
-    fn trim(&mut self, audience: &Audience) {
-        while let Some(job) = self.queues.take_excess(audience, self.window_of(audience, NAMESPACE_WINDOWS)) {
-            self.windows.evict(&job);
-            // The limiter may have admitted this job, and then has room for another one.
-            self.admit_next(&LimitKey::of_job(&job));
-        }
-        self.plan_read(audience);
-    }
-
-    /// Requests the next jobs of an audience from disk, now or with a timer. That is needed if its queue has run low,
-    /// or if an unread job comes before all queued ones.
-    fn plan_read(&mut self, audience: &Audience) {
-        let Some(unread) = self.windows.unread(audience) else { return };
-        let most = self.window_of(audience, NAMESPACE_WINDOWS - 1) / 4;
-        if self.queues.size(audience) >= most && self.queues.first(audience).is_some_and(|job| job.trigger() < unread) {
-            return;
-        }
-        if self.limiter.size(audience) > self.window / LIMITED_SHARE {
-            return;
-        }
-        if self.held_size >= MAX_HELD {
-            self.postponed.insert(audience.clone());
-        } else {
-            self.commands.extend(self.windows.plan(audience, self.clock, most).map(Command::Read));
         }
     }
 
@@ -282,10 +185,9 @@ impl Dispatcher {
     pub fn pause(&self, now: Now) -> Option<Duration> {
         let due = self.queues.next_at().into_iter().chain(self.windows.next_at()).min();
         let due = due.map(|due| Duration::try_from(due.duration_since(now.clock)).unwrap_or_default());
-        let release = (!self.held.is_empty() || self.limiter.is_closed()).then_some(self.release);
-        let loss = self.losses.first().map(|(until, _)| *until);
-        let import = self.import.as_ref().map(|(end, _)| *end);
-        let limit = release.into_iter().chain(loss).chain(import).min().map(|limit| limit.saturating_sub(now.uptime));
+        let is_holding = self.handover.held().next().is_some() || self.limiter.is_closed();
+        let ends = [is_holding.then(|| self.handover.end()), self.streams.next_loss(), self.import.end()];
+        let limit = ends.into_iter().flatten().min().map(|limit| limit.saturating_sub(now.uptime));
         due.into_iter().chain(limit).min()
     }
 
@@ -299,40 +201,34 @@ impl Dispatcher {
         self.limiter.states(|audience| self.queues.count_due(audience, self.clock))
     }
 
-    fn lose_replica(&mut self, replica: u64, now: Duration) {
-        let until = now + self.hold;
-        self.losses.extend(self.streams.lose(replica, until).into_iter().map(|stream| (until, stream)));
-    }
-
     /// Ends the waits that have expired: the hold of a new leader, the wait for an import, and the hold on the streams
     /// of unreachable replicas. Also resumes postponed reads.
     fn end_holds(&mut self, now: Duration) {
-        if self.release <= now {
+        if self.handover.end() <= now {
             for limit in self.limiter.open() {
                 self.admit_next(&limit);
             }
-            self.fresh.clear();
             for _ in 0..MAX_AT_ONCE {
-                let Some((_, job)) = self.held.pop_first() else { break };
-                self.held_size -= job.spec.inline_size();
+                let Some(job) = self.handover.release_next() else { break };
                 let audience = job.spec.target.audience.clone();
                 self.queues.insert(job);
                 self.trim(&audience);
             }
         }
-        if self.held_size < MAX_HELD {
-            for audience in mem::take(&mut self.postponed) {
-                self.plan_read(&audience);
-            }
+        for audience in self.handover.take_postponed() {
+            self.plan_read(&audience);
         }
-        for audience in self.import.take_if(|(end, _)| *end <= now).into_iter().flat_map(|(_, waiting)| waiting) {
+        let imported = self.import.take_woken(now);
+        self.wake(imported);
+        while let Some(stream) = self.streams.take_lost(now) {
+            self.close(stream);
+        }
+    }
+
+    /// Makes the queues of these audiences try their first job again.
+    fn wake(&mut self, audiences: impl IntoIterator<Item = Audience>) {
+        for audience in audiences {
             self.queues.wake(&audience);
-        }
-        while let Some((until, stream)) = self.losses.first().copied().filter(|(until, _)| *until <= now) {
-            self.losses.pop_first();
-            if self.streams.is_lost(stream, until) {
-                self.close(stream);
-            }
         }
     }
 
@@ -352,30 +248,19 @@ impl Dispatcher {
     /// delivered. A queue that lacks a stream, or is at the limit of its actor type, is woken again when that changes.
     fn deliver_next(&mut self, audience: &Audience) -> Option<usize> {
         let Some(stream) = self.streams.next(audience) else {
-            if self.streams.has_any(audience) {
-                self.blocked.insert(audience.clone());
-            }
+            self.streams.note_blocked(audience);
             return None;
         };
-        if !self.limiter.has_room(&LimitKey::of_type(audience)) {
-            return None;
-        }
-        let (own, all) = self.deliveries.count_of(audience);
-        if own >= self.most_under_way || (all >= 2 * self.most_under_way && own >= ALWAYS_UNDER_WAY) {
-            self.crowded.entry(audience.namespace.clone()).or_default().insert(audience.clone());
-            return None;
-        }
-        if let Some((_, waiting)) = &mut self.import
-            && self.queues.first(audience).is_some_and(|job| awaits_counter(job))
+        if !self.limiter.has_room(&LimitKey::of_type(audience))
+            || !self.in_flight_limit.admits(audience, &self.deliveries)
+            || self.queues.first(audience).is_some_and(|job| self.import.delays(job))
         {
-            waiting.insert(audience.clone());
             return None;
         }
         let job = self.queues.take_due(audience, self.clock)?;
         // Hold back even a job that has only just become due: the clock of the previous leader may have been ahead.
-        if self.limiter.is_closed() && !self.fresh.contains(&job.trigger()) {
-            self.held_size += job.spec.inline_size();
-            self.held.insert(job.trigger(), job);
+        if self.limiter.is_closed() && !self.handover.is_fresh(&job) {
+            self.handover.hold(job);
             return None;
         }
         let limit = LimitKey::of_job(&job);
@@ -386,15 +271,11 @@ impl Dispatcher {
             return None;
         }
         if !self.limiter.has_room(&limit) {
-            if self.limiter.size(audience) / 2 <= self.window / LIMITED_SHARE {
-                self.limiter.hold_back(&job);
-            } else {
-                self.windows.evict(&job);
-            }
+            self.wait_at_limit(&job);
             return None;
         }
         let size = job.inline_size();
-        let stream = self.streams.take_turn(&job.spec.target, stream);
+        let stream = self.streams.choose(&job.spec.target, stream);
         self.start(Delivery { job: job.stub(), stream, is_stale: false });
         self.commands.push(Command::Deliver { stream, job });
         if limit.concurrency_key.is_some() {
@@ -421,22 +302,9 @@ impl Dispatcher {
         if let Some(next) = next {
             self.queues.insert(next);
         }
-        self.wake_crowded(&job.spec.target.audience);
+        let woken = self.in_flight_limit.take_woken(&job.spec.target.audience, &self.deliveries);
+        self.wake(woken);
         (!is_stale).then_some(job)
-    }
-
-    /// Wakes queues that were at the limit of deliveries in flight, after a delivery of `audience` has ended. Its own
-    /// queue is woken at once. The others of its namespace wait until the namespace is down to 90 % of its limit.
-    fn wake_crowded(&mut self, audience: &Audience) {
-        let Some(crowded) = self.crowded.get_mut(&audience.namespace) else { return };
-        let has_room = self.deliveries.count_of(audience).1 <= self.most_under_way / 5 * 9;
-        let woken = if has_room { mem::take(crowded) } else { crowded.take(audience).into_iter().collect() };
-        if crowded.is_empty() {
-            self.crowded.remove(&audience.namespace);
-        }
-        for audience in &woken {
-            self.queues.wake(audience);
-        }
     }
 
     /// Moves the first job that waits at `limit` back to its queue, if the limit has room. Jobs are admitted one at a
@@ -485,11 +353,11 @@ impl Dispatcher {
         }
         let waited = before.filter(|job| self.forget(job)).map(|job| job.version);
         let Some(job) = after else { return };
-        self.commands.extend(parked(&job));
+        self.report_if_parked(&job);
         // If this version of the job was still waiting here, its result comes from an earlier leadership. Another
         // leader may since have delivered it again, on a stream that was not reported yet, so it is not fresh.
         if self.limiter.is_closed() && waited != Some(job.version) {
-            self.fresh.insert(job.trigger());
+            self.handover.note_fresh(&job);
         }
         let audience = job.spec.target.audience.clone();
         if self.windows.includes(&job, self.clock) {
@@ -501,7 +369,7 @@ impl Dispatcher {
     /// Queues a job that is known not to be in flight anywhere, so that a new leader need not hold it back.
     fn insert_fresh(&mut self, job: Arc<Job>) {
         if self.limiter.is_closed() {
-            self.fresh.insert(job.trigger());
+            self.handover.note_fresh(&job);
         }
         self.queues.insert(job);
     }
@@ -521,9 +389,10 @@ impl Dispatcher {
 
     /// Removes a job from wherever it waits.
     fn remove_waiting(&mut self, job: &Job) {
-        if let Some(held) = self.held.remove(&job.trigger()) {
-            self.held_size -= held.spec.inline_size();
-        } else if self.limiter.remove(job) {
+        if self.handover.remove(job) {
+            return;
+        }
+        if self.limiter.remove(job) {
             self.commands.extend(self.limiter.plan_read(&LimitKey::of_job(job)).map(Command::Read));
             self.plan_read(&job.spec.target.audience);
         } else if !self.deliveries.remove_next(job) && self.queues.remove(job) {
@@ -532,77 +401,4 @@ impl Dispatcher {
             self.plan_read(&job.spec.target.audience);
         }
     }
-
-    fn open(&mut self, stream: StreamId, watch: &Arc<Watch>, under_way: Vec<Arc<Job>>, outdated: &BTreeSet<Trigger>) {
-        watch.audiences.iter().for_each(|audience| self.windows.open(audience));
-        let known = self.streams.open(stream, watch);
-        self.limiter.add_limits(watch);
-        let (mut unconfirmed, mut former) = (BTreeSet::new(), Arc::default());
-        if let Some(known) = known {
-            self.remove_limits(&known.watch);
-            (unconfirmed, former) = (known.under_way, known.watch);
-        }
-        for job in under_way {
-            if unconfirmed.remove(&job.trigger()) {
-                self.streams.add_delivery(stream, job.trigger());
-            } else if !self.deliveries.has(&job.trigger()) {
-                // An earlier leader delivered the job.
-                self.remove_waiting(&job);
-                let is_stale = outdated.contains(&job.trigger()) || self.resting.contains(&job.trigger());
-                self.start(Delivery { job, stream, is_stale });
-            }
-        }
-        // Deliveries that the replica has not reported never reached the stream.
-        self.take_back(&unconfirmed);
-        self.close_windows(&former);
-        watch.audiences.iter().for_each(|audience| self.plan_read(audience));
-    }
-
-    /// Resumes a stream, and wakes the queue of each audience that it serves.
-    fn resume(&mut self, stream: StreamId) {
-        let Some(watch) = self.streams.resume(stream) else { return };
-        for audience in &watch.audiences {
-            self.queues.wake(audience);
-        }
-    }
-
-    fn close(&mut self, id: StreamId) {
-        let Some(stream) = self.streams.close(id) else { return };
-        self.remove_limits(&stream.watch);
-        self.take_back(&stream.under_way);
-        self.close_windows(&stream.watch);
-    }
-
-    /// Removes an ended stream from the windows of its audiences. An audience that has no stream left drops its jobs
-    /// from memory.
-    fn close_windows(&mut self, watch: &Watch) {
-        for audience in &watch.audiences {
-            if self.windows.close(audience) {
-                self.queues.clear(audience);
-                self.limiter.clear(audience);
-            }
-        }
-    }
-
-    fn remove_limits(&mut self, watch: &Watch) {
-        self.limiter.remove_limits(watch);
-        for limit in &watch.limits {
-            self.admit_next(&limit.into());
-        }
-    }
-}
-
-/// Whether the job looks like an imported one whose counter of finished ticks may still arrive. An import marks such a
-/// job by making it due later than its tick.
-fn awaits_counter(job: &Job) -> bool {
-    let Progress { counter, tick, due } = job.progress;
-    counter == Counter::default() && due > tick
-}
-
-/// Returns the command that reports a *parked* job: one that is stored but never delivered, because its schedule cannot
-/// be parsed. Returns `None` for other jobs.
-fn parked(job: &Arc<Job>) -> Option<Command> {
-    let schedule = job.spec.plan.request.schedule.as_ref().filter(|_| job.progress.due == Timestamp::MAX)?;
-    let error = Schedule::parse(schedule).err()?;
-    Some(Command::Parked { job: job.clone(), error })
 }

@@ -84,7 +84,7 @@ impl RoundRobin {
 
 /// The active consumers of one audience: its streams that are neither paused nor lost.
 #[derive(Debug, Default)]
-struct Takers {
+struct Consumers {
     all: RoundRobin,
     /// For an actor type: the streams that have an actor address, grouped by that address.
     hosts: BTreeMap<Arc<str>, (Arc<ActorHost>, RoundRobin)>,
@@ -96,13 +96,17 @@ struct Takers {
 pub(in crate::core) struct Streams {
     open: BTreeMap<StreamId, Stream>,
     /// The active consumers of each audience. An audience without any has no entry.
-    orders: HashMap<Audience, Takers>,
+    consumers: HashMap<Audience, Consumers>,
     /// The actor hosts by address, each with the number of open streams that name it.
     hosts: HashMap<Arc<str>, (Arc<ActorHost>, usize)>,
     /// The list of replicas, which says whether a namespace places its actors by the ring or by rendezvous hashing.
     list: HostList,
     /// Replicas whose connection to the leader is congested. Their streams are skipped.
     congested: BTreeSet<u64>,
+    /// Audiences that wait because all their streams are on congested replicas.
+    blocked: BTreeSet<Audience>,
+    /// The streams of unreachable replicas, each with the uptime from which it counts as closed.
+    losses: BTreeSet<(Duration, StreamId)>,
 }
 
 impl Streams {
@@ -123,7 +127,7 @@ impl Streams {
     pub fn close(&mut self, id: StreamId) -> Option<Stream> {
         let stream = self.open.remove(&id)?;
         for audience in &stream.watch.audiences {
-            leave(&mut self.orders, audience, id, &stream.watch);
+            leave(&mut self.consumers, audience, id, &stream.watch);
         }
         if let Some(address) = &stream.watch.actor_address
             && let Some((_, streams)) = self.hosts.get_mut(address)
@@ -137,13 +141,13 @@ impl Streams {
     }
 
     /// Adds the stream to the round robin of each of its audiences, or removes it while it is paused or lost.
-    fn update_order(&mut self, id: StreamId) {
+    fn update_consumers(&mut self, id: StreamId) {
         let Some(stream) = self.open.get(&id) else { return };
         for audience in &stream.watch.audiences {
             if stream.is_paused || stream.lost_until.is_some() {
-                leave(&mut self.orders, audience, id, &stream.watch);
+                leave(&mut self.consumers, audience, id, &stream.watch);
             } else {
-                let Takers { all, hosts, addressed } = self.orders.entry(audience.clone()).or_default();
+                let Consumers { all, hosts, addressed } = self.consumers.entry(audience.clone()).or_default();
                 all.streams.insert(id);
                 let host = stream.watch.actor_address.as_ref().and_then(|address| self.hosts.get_key_value(address));
                 if let (Recipients::ActorType(_), Some((address, (host, _)))) = (&audience.recipients, host) {
@@ -159,7 +163,7 @@ impl Streams {
     pub fn pause(&mut self, id: StreamId) {
         if let Some(stream) = self.open.get_mut(&id) {
             stream.is_paused = true;
-            self.update_order(id);
+            self.update_consumers(id);
         }
     }
 
@@ -168,7 +172,7 @@ impl Streams {
         let stream = self.open.get_mut(&id)?;
         stream.is_paused = false;
         let watch = stream.watch.clone();
-        self.update_order(id);
+        self.update_consumers(id);
         Some(watch)
     }
 
@@ -189,32 +193,37 @@ impl Streams {
     /// The next stream in the round robin of an audience, skipping congested replicas. This does not advance the round
     /// robin.
     pub fn next(&self, audience: &Audience) -> Option<StreamId> {
-        self.orders.get(audience)?.all.next(&self.congested)
+        self.consumers.get(audience)?.all.next(&self.congested)
     }
 
-    /// Whether an audience has any stream that is neither paused nor lost, even if its replica is congested.
-    pub fn has_any(&self, audience: &Audience) -> bool {
-        self.orders.contains_key(audience)
+    /// Notes that [`Self::next`] has found no stream for an audience. If congestion is the reason, the audience waits for
+    /// [`Self::end_congestion`].
+    pub fn note_blocked(&mut self, audience: &Audience) {
+        if self.consumers.contains_key(audience) {
+            self.blocked.insert(audience.clone());
+        }
     }
 
     pub fn set_list(&mut self, list: HostList) {
         self.list = list;
     }
 
-    pub fn set_congested(&mut self, replica: u64, is_congested: bool) {
-        if is_congested {
-            self.congested.insert(replica);
-        } else {
-            self.congested.remove(&replica);
-        }
+    pub fn begin_congestion(&mut self, replica: u64) {
+        self.congested.insert(replica);
+    }
+
+    /// Returns the audiences that have waited for the end of any congestion.
+    pub fn end_congestion(&mut self, replica: u64) -> BTreeSet<Audience> {
+        self.congested.remove(&replica);
+        std::mem::take(&mut self.blocked)
     }
 
     /// Chooses the stream for a job, and advances the round robin.
     ///
     /// A reminder goes to a stream of the host that owns its actor, because any other host would have to forward it. If
     /// the owner is unknown or congested, the job goes to `next`, the regular choice of the round robin.
-    pub fn take_turn(&mut self, target: &Target, next: StreamId) -> StreamId {
-        let Some(Takers { all, hosts, addressed }) = self.orders.get_mut(&target.audience) else { return next };
+    pub fn choose(&mut self, target: &Target, next: StreamId) -> StreamId {
+        let Some(Consumers { all, hosts, addressed }) = self.consumers.get_mut(&target.audience) else { return next };
         if (2..=MAX_HOSTS).contains(&hosts.len()) && *addressed == all.streams.len() {
             let actor = match self.list.authority(Some(&target.audience.namespace)) {
                 Authority::Ring => Actor::on_ring(&target.actor_id),
@@ -229,28 +238,38 @@ impl Streams {
         *all.last.insert(next)
     }
 
-    /// Marks the streams of an unreachable replica as lost, and returns them. They get no deliveries until the replica
+    /// Marks the streams of an unreachable replica as lost. They get no deliveries until the replica
     /// reports them again, and count as closed from the uptime `until`. The streams may stay open for a while after
     /// each loss of the connection, so a later loss replaces that deadline.
-    pub fn lose(&mut self, replica: u64, until: Duration) -> BTreeSet<StreamId> {
+    pub fn lose(&mut self, replica: u64, until: Duration) {
         self.congested.remove(&replica);
-        let lost = self.of_replica(replica);
-        for id in &lost {
-            if let Some(stream) = self.open.get_mut(id) {
+        for id in self.of_replica(replica) {
+            if let Some(stream) = self.open.get_mut(&id) {
                 stream.lost_until = Some(until);
             }
-            self.update_order(*id);
+            self.update_consumers(id);
+            self.losses.insert((until, id));
         }
-        lost
     }
 
     pub fn of_replica(&self, replica: u64) -> BTreeSet<StreamId> {
         self.open.range(ids_of(replica)).map(|(id, _)| *id).collect()
     }
 
-    /// Whether the stream is still lost with the deadline `until`, and so was neither reported nor lost again since.
-    pub fn is_lost(&self, id: StreamId, until: Duration) -> bool {
-        self.open.get(&id).is_some_and(|stream| stream.lost_until == Some(until))
+    /// The earliest uptime at which [`Self::take_lost`] may return a stream.
+    pub fn next_loss(&self) -> Option<Duration> {
+        self.losses.first().map(|(until, _)| *until)
+    }
+
+    /// Returns a stream that counts as closed by `now`, because it was neither reported nor lost again before its deadline.
+    pub fn take_lost(&mut self, now: Duration) -> Option<StreamId> {
+        while self.next_loss()? <= now {
+            let (until, id) = self.losses.pop_first()?;
+            if self.open.get(&id).is_some_and(|stream| stream.lost_until == Some(until)) {
+                return Some(id);
+            }
+        }
+        None
     }
 
     pub fn under_way(&self) -> impl Iterator<Item = (StreamId, Trigger)> {
@@ -259,8 +278,8 @@ impl Streams {
 }
 
 /// Removes a stream from the active consumers of an audience.
-fn leave(orders: &mut HashMap<Audience, Takers>, audience: &Audience, id: StreamId, watch: &Watch) {
-    let Some(Takers { all, hosts, addressed }) = orders.get_mut(audience) else { return };
+fn leave(consumers: &mut HashMap<Audience, Consumers>, audience: &Audience, id: StreamId, watch: &Watch) {
+    let Some(Consumers { all, hosts, addressed }) = consumers.get_mut(audience) else { return };
     all.streams.remove(&id);
     if let Some(address) = &watch.actor_address
         && let Some((_, own)) = hosts.get_mut(address)
@@ -272,7 +291,7 @@ fn leave(orders: &mut HashMap<Audience, Takers>, audience: &Audience, id: Stream
         }
     }
     if all.streams.is_empty() {
-        orders.remove(audience);
+        consumers.remove(audience);
     }
 }
 

@@ -28,7 +28,7 @@ impl Dispatcher {
     /// All jobs that wait in memory: held back by a new leader, queued, at a concurrency limit, or behind an earlier
     /// delivery.
     pub fn waiting(&self) -> impl Iterator<Item = &Arc<Job>> {
-        self.held.values().chain(self.queues.jobs()).chain(self.limiter.waiting()).chain(self.deliveries.waiting())
+        self.handover.held().chain(self.queues.jobs()).chain(self.limiter.waiting()).chain(self.deliveries.waiting())
     }
 
     /// All jobs that are in flight.
@@ -51,17 +51,16 @@ impl Dispatcher {
         if let Some((stream, _)) = of_streams.symmetric_difference(&of_deliveries).next() {
             return Err(Violation::UnderWay(*stream));
         }
-        self.check_turns()?;
+        self.check_wake_ups()?;
         self.check_limits()
     }
 
     /// Checks for lost wake-ups: each queue whose jobs could be delivered must be ready, or have a timer.
-    fn check_turns(&self) -> Result<(), Violation> {
+    fn check_wake_ups(&self) -> Result<(), Violation> {
         let has_stream = |audience: &Audience| self.streams.next(audience).is_some();
         let is_served = |audience: &Audience| {
-            let awaits_import = self.import.as_ref().is_some_and(|(_, waiting)| waiting.contains(audience));
-            let is_crowded = self.crowded.get(&audience.namespace).is_some_and(|all| all.contains(audience));
-            has_stream(audience) && self.limiter.has_room(&LimitKey::of_type(audience)) && !awaits_import && !is_crowded
+            let is_waiting = self.import.is_waiting(audience) || self.in_flight_limit.is_waiting(audience);
+            has_stream(audience) && self.limiter.has_room(&LimitKey::of_type(audience)) && !is_waiting
         };
         self.queues.forgotten(is_served).map_or(Ok(()), |version| Err(Violation::Forgotten(version)))
     }
