@@ -262,7 +262,7 @@ async fn read_app<'a>(
 async fn hosts(cluster: &Cluster, pods: &[Pod], scope: Option<&str>) -> (Hosts, Vec<String>) {
     let prefix =
         [scope.map_or_else(|| "actorreminder||".into(), |scope| format!("actorreminder||{scope}||{INTERNAL}"))];
-    let brief = cluster.within_part(0.3);
+    let (began, brief) = (Timestamp::now(), cluster.within_part(0.3));
     let (sidecars, jobs, configurations) = tokio::join!(
         apps::ask_all(cluster, pods.to_vec()),
         jobs::read(&brief, &prefix, REMINDERS),
@@ -273,12 +273,15 @@ async fn hosts(cluster: &Cluster, pods: &[Pod], scope: Option<&str>) -> (Hosts, 
             .then(|| format!("the scheduler's reminders: only {} of {total} were read", jobs.len())),
         Err(reason) => Some(format!("the scheduler's reminders: {reason}")),
     });
+    let all_read_at = not_known.is_empty().then_some(began);
     not_known.extend(configurations.as_ref().err().map(|reason| format!("the limits: {reason}")));
     let silent =
         sidecars.iter().filter(|one| one.is_running).filter_map(|one| Some((&one.pod, one.reported.as_ref().err()?)));
     let (silent, reasons): (Vec<_>, Vec<_>) = silent.unzip();
     not_known.extend(reasons.first().map(|reason| format!("the workers in {}: {reason}", some(silent))));
-    (Hosts::new(&sidecars, jobs.unwrap_or_default().jobs, &configurations.unwrap_or_default()), not_known)
+    let mut hosts = Hosts::new(&sidecars, jobs.unwrap_or_default().jobs, &configurations.unwrap_or_default());
+    hosts.all_read_at = all_read_at;
+    (hosts, not_known)
 }
 
 /// Reads the workflow instances that match the query, and explains what each unfinished one waits for. It asks the app
@@ -296,18 +299,21 @@ pub async fn read(cluster: &Cluster, query: Query<'_>) -> Result<Workflows> {
         all.instances.extend(reading.instances);
         all.not_known.extend(reading.not_known);
     }
-    let (wanted, filter) = (all.instances.len(), &Filter::default());
+    let (wanted, filter, mut missing) = (all.instances.len(), &Filter::default(), Vec::new());
     for _ in 0..GENERATIONS {
         for [namespace, app_id, id] in all.unread_children() {
             let Some(host) = hosts.get(&namespace, &app_id).filter(|_| !cluster.is_late()) else { continue };
             let child = Query { id: Some(&id), filter, ..query };
             let mut child = Box::pin(read_app(cluster, (&hosts, host), &pods, child)).await;
+            if child.instances.is_empty() && child.not_known.is_empty() {
+                missing.push([namespace, app_id, id.clone()]);
+            }
             child.not_known.retain(|gap| !all.not_known.contains(gap));
             all.instances.extend(child.instances);
             all.not_known.extend(child.not_known);
         }
     }
-    all.blame_children();
+    all.blame_children(&missing);
     all.instances.truncate(wanted);
     all.instances.retain(|one| !query.filter.is_stuck || one.is_stuck());
     all.read_at = Timestamp::now();

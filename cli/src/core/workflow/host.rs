@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 
+use jiff::Timestamp;
 use serde_json::Value;
 
 use crate::core::facts::sidecar::Sidecar;
@@ -14,7 +15,11 @@ use crate::core::output::words::{items, text};
 
 /// The workflow facts of all apps, by namespace and app ID.
 #[derive(Debug, Default)]
-pub struct Hosts(BTreeMap<(String, String), Host>);
+pub struct Hosts {
+    apps: BTreeMap<(String, String), Host>,
+    /// When the reminders were read. `None` unless all of them were, so that none can be said to be missing.
+    pub all_read_at: Option<Timestamp>,
+}
 
 /// The workflow facts of one app.
 #[derive(Debug, Default)]
@@ -27,6 +32,8 @@ pub struct Host {
     pub gateway: Option<Gateway>,
     /// The number of sidecars that report a connected worker.
     pub workers: usize,
+    /// For each worker that can get no work, the service to which its sidecar is not connected.
+    cut_off: Vec<&'static str>,
     /// Whether the metadata of some running sidecar could not be read, so that `workers` may be too low.
     pub is_silent: bool,
     /// The field `spec.workflow` of the app's Configuration, which has the concurrency limits.
@@ -68,6 +75,10 @@ impl Hosts {
                 host.gateway = Some(Gateway { pod, is_native: sidecar.is_native, token });
             }
             host.workers += usize::from(has_worker);
+            host.cut_off.extend(sidecar.reported.iter().filter(|_| has_worker).find_map(|it| match () {
+                () if !it.is_placed() => Some("placement"),
+                () => it.scheduler.connected_addresses.is_empty().then_some("the scheduler"),
+            }));
             host.is_silent |= sidecar.reported.is_err();
             let is_its = |one: &&Value| {
                 one["metadata"]["namespace"] == *sidecar.namespace
@@ -95,15 +106,15 @@ impl Hosts {
     /// Returns the entry of an app, and creates an empty one if there is none.
     pub fn entry(&mut self, namespace: &str, app_id: &str) -> &mut Host {
         let new = || Host { namespace: namespace.into(), app_id: app_id.into(), ..Host::default() };
-        self.0.entry((namespace.into(), app_id.into())).or_insert_with(new)
+        self.apps.entry((namespace.into(), app_id.into())).or_insert_with(new)
     }
 
     pub fn get(&self, namespace: &str, app_id: &str) -> Option<&Host> {
-        self.0.get(&(namespace.into(), app_id.into()))
+        self.apps.get(&(namespace.into(), app_id.into()))
     }
 
     pub fn all(&self) -> impl Iterator<Item = &Host> {
-        self.0.values()
+        self.apps.values()
     }
 }
 
@@ -115,6 +126,11 @@ impl Host {
     /// Whether the app certainly has no worker: none is reported, and every running sidecar has answered.
     pub fn lacks_worker(&self) -> bool {
         self.workers == 0 && !self.is_silent
+    }
+
+    /// The service that a worker's sidecar is not connected to, if no worker of the app is connected to both.
+    pub fn cut_off_from(&self) -> Option<&'static str> {
+        self.cut_off.first().copied().filter(|_| self.cut_off.len() == self.workers && !self.is_silent)
     }
 
     /// The IDs of the instances that have a reminder for a turn, a timer or an activity in this app.

@@ -21,6 +21,7 @@ use serde::Serialize;
 pub use history::Step;
 pub use host::{Host, Hosts};
 pub use instance::Instance;
+use instance::Standstill;
 pub use status::Status;
 
 /// How many levels of child workflows are followed to find out whether a parent waits for a stuck child.
@@ -75,21 +76,19 @@ impl Workflows {
         children.filter(|key| !is_read(key)).take(CHILDREN).collect()
     }
 
-    /// Marks each parent that waits for a stuck child as stuck too, with the child's cause, through `GENERATIONS`
-    /// levels. A parent that is suspended or already stuck keeps its own cause.
-    pub fn blame_children(&mut self) {
+    /// Gives each parent the cause of a child that holds it up, through `GENERATIONS` levels. `missing` are the children
+    /// that their stores do not have. A parent that is suspended or already stuck keeps its own cause.
+    pub fn blame_children(&mut self, missing: &[[String; 3]]) {
+        let lost =
+            missing.iter().map(|key| (key.clone(), Standstill::lost(&format!("its child {} does not exist", key[2]))));
         for _ in 0..GENERATIONS {
-            let stuck = self.instances.iter().filter(|one| one.is_stuck());
-            let key = |one: &Instance| (one.namespace.clone(), (one.app_id.clone(), one.id.clone()));
-            let causes: HashMap<_, _> = stuck.filter_map(|one| Some((key(one), one.standstill.clone()?))).collect();
+            let key = |one: &Instance| [&one.namespace, &one.app_id, &one.id].map(Clone::clone);
+            let causes = self.instances.iter().filter_map(|one| Some((key(one), one.as_child(self.read_at)?)));
+            let causes: HashMap<_, _> = causes.chain(lost.clone()).collect();
             for parent in self.instances.iter_mut().filter(|one| !one.is_stuck() && one.status != Status::Suspended) {
-                let found = parent
-                    .children
-                    .iter()
-                    .find_map(|child| causes.get_key_value(&(parent.namespace.clone(), child.clone())));
-                if let Some(((_, (_, child)), cause)) = found {
-                    parent.wait_for(child, cause);
-                }
+                let keys = parent.children.iter().map(|(app_id, id)| [&parent.namespace, app_id, id].map(Clone::clone));
+                let found = keys.filter_map(|key| causes.get(&key)).max_by_key(|cause| cause.is_stuck).cloned();
+                parent.standstill = found.or(parent.standstill.take());
             }
         }
     }

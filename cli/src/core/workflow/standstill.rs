@@ -1,17 +1,18 @@
 //! Explains what an unfinished workflow instance is waiting for, and decides whether it is stuck on a fault or waiting
 //! normally. The evidence is its history, its reminders in the scheduler, and its sidecars' logs. A *turn* is one run
-//! of the workflow's code.
+//! of the workflow's code. Each step that it waits for is compared with the reminder that should bring it about.
 
 use std::collections::BTreeMap;
 
 use jiff::{SignedDuration, Timestamp};
+use rules::nearest;
 
 use super::history::Kind;
 use super::instance::{Instance, Standstill};
 use super::status::Status;
 use super::steering::{Action, word};
 use super::{Host, Hosts, Step};
-use crate::core::facts::log::Log;
+use crate::core::facts::log::{Line, Log};
 use crate::core::jobs::{JANITOR, Job};
 use crate::core::output::words::{count, span, when};
 
@@ -56,10 +57,26 @@ impl Instance {
         };
     }
 
-    /// Gives this instance the cause of its stuck child, because users know the parent's ID and will look there.
-    pub fn wait_for(&mut self, child: &str, cause: &Standstill) {
-        let message = format!("its child {child} is stuck: {}", cause.message);
-        self.standstill = Some(Standstill { reason: "Child", message, ..cause.clone() });
+    /// The cause for a parent that waits for this instance, if this one is stuck, is suspended, or had ended long before
+    /// the parent was read at `read_at`. The parent shows it, because users know the parent's ID and will look there.
+    pub fn as_child(&self, read_at: Timestamp) -> Option<Standstill> {
+        let has_long_ended =
+            self.status.has_ended() && self.updated.is_some_and(|at| read_at.duration_since(at) >= GRACE_PERIOD);
+        let (state, cause) = match &self.standstill {
+            Some(cause) if cause.is_stuck => ("is stuck", cause),
+            Some(cause) if self.status == Status::Suspended => ("does not run", cause),
+            _ => return has_long_ended.then(|| Standstill::lost(&format!("its child {} has ended", self.id))),
+        };
+        let message = format!("its child {} {state}: {}", self.id, cause.message);
+        Some(Standstill { reason: "Child", message, ..cause.clone() })
+    }
+}
+
+impl Standstill {
+    /// The cause if what a workflow waits for can no longer come about. `why` says so.
+    pub fn lost(why: &str) -> Self {
+        let fix = "terminate it, and rerun it or start it anew; a purge, or a restore of the scheduler's jobs, can cause this";
+        stuck("WorkLost", format!("{why}, but it still waits for that"), fix)
     }
 }
 
@@ -70,7 +87,9 @@ impl<'a> Case<'a> {
         let found = self
             .halted()
             .or_else(|| self.no_worker(&self.host.app_id, "NoWorker", "it"))
+            .or_else(|| self.undelivered())
             .or_else(|| self.failing_turn())
+            .or_else(|| self.without_reminder())
             .or_else(|| retried.first().map(|failed| self.failing_activity(failed)))
             .or_else(|| self.open_call())
             .or_else(|| self.open_timer());
@@ -141,12 +160,8 @@ impl<'a> Case<'a> {
             Some(host) if !host.pods.is_empty() => ("has no workflow worker", "let the app start its worker"),
             _ => ("has no running sidecar", "start the app"),
         };
-        let describe = format!("kubectl dapr describe app {} --namespace {}", word(app_id), self.host.namespace);
-        Some(stuck(
-            reason,
-            format!("{what} needs the app {app_id}, which {why}"),
-            format!("{fix}; `{describe}` tells more"),
-        ))
+        let fix = format!("{fix}; `{}` tells more", self.describe(app_id));
+        Some(stuck(reason, format!("{what} needs the app {app_id}, which {why}"), fix))
     }
 
     /// The cause if the instance's next turn keeps failing, or has failed at least once and needs an app without a
@@ -155,7 +170,7 @@ impl<'a> Case<'a> {
     fn failing_turn(&self) -> Option<Standstill> {
         let attempts = self.turns().iter().map(|job| job.failed_attempts as usize).max().filter(|most| *most >= 1)?;
         let mark = format!("Workflow actor '{}': execution", self.instance.id);
-        let line = self.logs.iter().filter_map(|log| log.last(&[&mark])).max_by_key(|line| line.time);
+        let line = self.logged(&mark);
         let needed = line.and_then(|line| line.message.split("dapr.internal.").nth(1)?.split('.').nth(1));
         if let Some(absent) = needed.and_then(|app_id| self.no_worker(app_id, "AppUnreachable", "its next step")) {
             return Some(absent);
@@ -166,6 +181,58 @@ impl<'a> Case<'a> {
             .iter()
             .any(|job| self.keeps_failing(job))
             .then(|| stuck("TurnFails", message, "the logs of the app and its sidecar tell more"))
+    }
+
+    /// The app that runs a step.
+    fn host_of(&self, step: &Step) -> Option<&'a Host> {
+        self.hosts.get(&self.host.namespace, step.app_id.as_ref().unwrap_or(&self.host.app_id))
+    }
+
+    /// The instance's reminders that run an activity in this app.
+    fn activities(&self, host: &'a Host) -> &'a [Job] {
+        host.activities.get(&self.instance.id).map_or(&[], Vec::as_slice)
+    }
+
+    /// The cause if a reminder of the instance is overdue and cannot be delivered, or if that of an activity keeps
+    /// failing. The history shows neither.
+    fn undelivered(&self) -> Option<Standstill> {
+        let mut hosts = self.open(Kind::Activity).filter_map(|step| self.host_of(step)).chain([self.host]);
+        hosts.find_map(|host| {
+            let turns = self.turns().iter().filter(|job| job.name != JANITOR && host.app_id == self.host.app_id);
+            let is_overdue = turns.chain(self.activities(host)).any(|job| self.has_lasted(job.due_since()));
+            if let Some(service) = host.cut_off_from().filter(|_| is_overdue) {
+                let message = format!("its next step is overdue, and {} is not connected to {service}", host.app_id);
+                return Some(stuck("NotConnected", message, format!("`{}` tells more", self.describe(&host.app_id))));
+            }
+            let job = self.activities(host).iter().find(|job| self.keeps_failing(job))?;
+            let mark = format!("{}: execution ", job.actor.as_ref()?.split_once('/')?.1);
+            let error = self.logged(&mark).map(|line| format!(": {}", line.quote_after(&mark))).unwrap_or_default();
+            let message = format!("{} has failed {} times to run an activity{error}", host.app_id, job.failed_attempts);
+            Some(stuck("TurnFails", message, "the logs of the app and its sidecar tell more"))
+        })
+    }
+
+    /// The cause if a timer or an activity has no reminder that could end it. An instance with a reminder for its next
+    /// turn may be about to go on, and one with a janitor runs its activities without reminders.
+    fn without_reminder(&self) -> Option<Standstill> {
+        let is_settled = self.hosts.all_read_at?.duration_since(self.instance.updated?) >= GRACE_PERIOD;
+        (is_settled && self.turns().iter().all(|job| job.name.starts_with("timer"))).then_some(())?;
+        let mut activities = self.open(Kind::Activity);
+        let activity = activities.find(|step| self.host_of(step).is_some_and(|host| self.activities(host).is_empty()));
+        // A timer may stay open although the workflow has gone on, so it counts only if nothing else can end the wait.
+        let is_alone =
+            self.turns().is_empty() && self.open(Kind::Activity).chain(self.open(Kind::Child)).next().is_none();
+        let timer = self.open(Kind::Timer).chain(self.open(Kind::Wait)).find(|step| step.due.is_some() && is_alone);
+        Some(Standstill::lost(&format!("the scheduler has no reminder for {}", activity.or(timer)?.title())))
+    }
+
+    /// The latest line of the app's sidecars that contains `mark`.
+    fn logged(&self, mark: &str) -> Option<&'a Line> {
+        self.logs.iter().filter_map(|log| log.last(&[mark])).max_by_key(|line| line.time)
+    }
+
+    fn describe(&self, app_id: &str) -> String {
+        format!("kubectl dapr describe app {} --namespace {}", word(app_id), self.host.namespace)
     }
 
     /// For each activity or child workflow whose last attempt has failed, its consecutive failed attempts, newest
@@ -218,7 +285,7 @@ impl<'a> Case<'a> {
             open().find_map(|step| self.no_worker(step.app_id.as_ref()?, "AppUnreachable", &step.title()));
         let step = open().next()?;
         let app_id = step.app_id.as_ref().unwrap_or(&self.host.app_id);
-        let limit = self.hosts.get(&self.host.namespace, app_id).and_then(|host| host.exceeded_limit(&step.name));
+        let limit = self.host_of(step).and_then(|host| host.exceeded_limit(&step.name));
         let (title, lasted) = (step.title(), self.lasted(step));
         Some(unreachable.unwrap_or_else(|| match (&step.instance, limit) {
             (Some(child), _) => {
@@ -240,16 +307,29 @@ impl<'a> Case<'a> {
         }))
     }
 
+    /// A suffix for a message, if an event has arrived whose name looks like a misspelling of the awaited one.
+    fn near_miss(&self, wait: &Step) -> String {
+        let events =
+            self.steps().iter().filter(|it| it.kind == Kind::Event && !it.name.eq_ignore_ascii_case(&wait.name));
+        let near = nearest(&wait.name, events.filter(|it| it.began >= wait.began).map(|it| it.name.as_str()));
+        near.map(|name| format!("; an event {name} has arrived instead")).unwrap_or_default()
+    }
+
     fn open_timer(&self) -> Option<Standstill> {
         if let Some(wait) = self.open(Kind::Wait).next() {
             let limit = wait.due.map(|due| format!("; the wait ends {}", when(due, self.now))).unwrap_or_default();
-            let message = format!("it has waited for the event {}{}{limit}", wait.name, self.lasted(wait));
+            let message = format!("it has waited for the event {}{}{limit}", wait.name, self.lasted(wait))
+                + &self.near_miss(wait);
             return Some(waiting("Event", message, self.instance.command(Action::Raise(&wait.name))));
         }
         let timer = self.open(Kind::Timer).min_by_key(|timer| timer.due)?;
         // Older SDKs record a wait for an event as a timer that is named after the event, so a named timer may be
         // either.
-        let or = if timer.name.is_empty() { String::new() } else { format!(", or for an event {}", timer.name) };
+        let or = if timer.name.is_empty() {
+            String::new()
+        } else {
+            format!(", or for an event {}", timer.name) + &self.near_miss(timer)
+        };
         Some(waiting("Timer", format!("it waits for a timer that is due {}{or}", when(timer.due?, self.now)), None))
     }
 

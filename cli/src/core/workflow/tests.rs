@@ -63,6 +63,9 @@ struct Case {
     limits: Value,
     log: &'static str,
     lacks_worker: bool,
+    is_cut_off: bool,
+    /// Whether `jobs` are all that the scheduler has.
+    are_all: bool,
     /// Seconds between two events. The first was five minutes ago.
     pace: i64,
     status: i32,
@@ -75,15 +78,19 @@ impl Case {
 
     fn explained(self) -> Instance {
         let types = Vec::from_iter((!self.lacks_worker).then(|| json!({"type": "dapr.internal.shop.cart.workflow"})));
-        let mut sidecar = sample::sidecar("cart-0", "cart", Ok(json!({"actorRuntime": {"activeActors": types}})));
+        let runtime = json!({"activeActors": types, "placement": "placement: connected"});
+        let scheduler = json!({"connected_addresses": Vec::from_iter((!self.is_cut_off).then_some("a"))});
+        let mut sidecar =
+            sample::sidecar("cart-0", "cart", Ok(json!({"actorRuntime": runtime, "scheduler": scheduler})));
         sidecar.configuration = Some("limits".into());
         let configuration =
             json!({"metadata": {"namespace": "shop", "name": "limits"}, "spec": {"workflow": self.limits}});
-        let hosts = Hosts::new(&[sidecar], self.jobs, &[configuration]);
+        let mut hosts = Hosts::new(&[sidecar], self.jobs, &[configuration]);
+        hosts.all_read_at = self.are_all.then(now);
         let mut instance = Instance::new(
             hosts.get("shop", "cart").unwrap(),
             "o::1",
-            Some(State { status: self.status, ..State::default() }),
+            Some(State { status: self.status, updated: Some(at(-60)), ..State::default() }),
         );
         let router = Some(Router { target_app: self.target_app.map(Into::into) });
         let event = |(id, what)| Event {
@@ -225,6 +232,40 @@ fn a_loop_is_stuck_although_other_steps_follow_its_failures() {
 }
 
 #[test]
+fn each_open_step_is_compared_with_its_reminder() {
+    let case = |step, jobs: &[Job]| Case { jobs: jobs.into(), are_all: true, ..Case::of([step]) };
+    let wake = Job { name: "timer-0".into(), ..reminder("workflow/o::1", 0) };
+    let run = |failed_attempts| [reminder("activity/o::1::0::1", failed_attempts)];
+    assert!(case(timer(None), &[]).is("WorkLost", true).contains("no reminder for the timer"));
+    assert!(case(activity("charge"), &[]).is("WorkLost", true).contains("no reminder for the activity charge"));
+    Case { are_all: false, ..case(timer(None), &[]) }.is("Timer", false);
+    case(timer(None), std::slice::from_ref(&wake)).is("Timer", false);
+    assert!(Case { is_cut_off: true, ..case(timer(None), &[wake]) }.is("NotConnected", true).contains("the scheduler"));
+    case(activity("charge"), &run(0)).is("Activity", false);
+    case(activity("charge"), &[reminder("workflow/o::1", 0)]).is("Activity", false);
+    let log = "o::1::0::1: execution failed with an error: too large";
+    assert!(Case { log, ..case(activity("charge"), &run(3)) }.is("TurnFails", true).contains("too large"));
+    let misspelt = Case::of([timer(Some("approved")), What::Raised(raised("aproved"))]).is("Event", false);
+    assert!(misspelt.contains("an event aproved has arrived instead"), "{misspelt}");
+}
+
+#[test]
+fn a_parent_shows_a_child_that_is_suspended_has_ended_or_is_missing() {
+    let parent = |child: Option<Status>| {
+        let created = What::ChildCreated(Child { instance: "o::1".into(), name: "ship".into(), input: None });
+        let parent = Instance { id: "parent".into(), ..Case::of([created]).explained() };
+        let mut all = Workflows { instances: vec![parent], read_at: now(), ..Workflows::default() };
+        let missing = if child.is_none() { all.unread_children() } else { Vec::new() };
+        all.instances.extend(child.map(|status| Case { status: status as i32, ..Case::default() }.explained()));
+        all.blame_children(&missing);
+        all.instances.remove(0).standstill.map(|it| (it.reason, it.is_stuck, it.message.contains("suspended"))).unwrap()
+    };
+    assert_eq!(parent(Some(Status::Running)), ("Child", false, false));
+    assert_eq!(parent(Some(Status::Suspended)), ("Child", false, true));
+    assert_eq!([parent(Some(Status::Completed)), parent(None)], [("WorkLost", true, false); 2]);
+}
+
+#[test]
 fn quick_retries_and_the_janitor_are_no_cause() {
     Case { jobs: vec![Job { due: Some(now()), ..reminder("workflow/o::1", 3) }], ..Case::default() }.is("Turn", false);
     let janitor = Job { name: "new-event-janitor".into(), ..reminder("workflow/o::1", 0) };
@@ -239,7 +280,7 @@ fn a_child_that_cannot_tell_its_parent_makes_both_stuck() {
     let mut all = Workflows { instances: vec![parent], ..Workflows::default() };
     assert_eq!(all.unread_children(), [["shop", "cart", "o::1"]]);
     all.instances.push(Case { jobs, status: 1, ..Case::default() }.explained());
-    all.blame_children();
+    all.blame_children(&[]);
     assert!(
         json!(all.instances[0]).to_string().contains("its child o::1 is stuck: it has ended, but has failed 9 times")
     );
