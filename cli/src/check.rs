@@ -36,6 +36,10 @@ use crate::{control_plane, health, inventory};
 const REQUESTS: &str = "dapr_injector_sidecar_injection_requests_total";
 /// The pause before the facts are gathered again, while a webhook fails whose pod has only just become ready.
 const RETRY_AFTER: Duration = Duration::from_millis(500);
+/// A dry run that is late shows a hanging webhook only if it had `LEAST_WAIT`, and if plain reads took no more than the
+/// fraction `QUICK` of its time.
+const LEAST_WAIT: Duration = Duration::from_secs(2);
+const QUICK: f32 = 0.25;
 const CRDS: [&str; 7] = [
     include_str!("../../charts/dapr/crds/components.yaml"),
     include_str!("../../charts/dapr/crds/configuration.yaml"),
@@ -175,8 +179,13 @@ pub async fn settled_facts(
 }
 
 async fn facts(cluster: &Cluster, kubernetes: String, survey: impl Future<Output = Arc<Survey>>) -> Facts {
+    let time = cluster.time_left();
+    let read_definitions = async {
+        let definitions = join_all(CRDS.map(|yaml| definition(cluster, yaml))).await;
+        (definitions, time >= LEAST_WAIT && cluster.time_left() > time.mul_f32(1.0 - QUICK))
+    };
     let (
-        definitions,
+        (definitions, is_quick),
         services,
         endpoint_slices,
         injector_webhook,
@@ -190,7 +199,7 @@ async fn facts(cluster: &Cluster, kubernetes: String, survey: impl Future<Output
         warnings,
         survey,
     ) = tokio::join!(
-        join_all(CRDS.map(|yaml| definition(cluster, yaml))),
+        read_definitions,
         control_plane::services(cluster),
         cluster.own_objects::<EndpointSlice>().list(Some),
         cluster.objects::<MutatingWebhookConfiguration>(None).get(Role::Injector.workload()),
@@ -209,6 +218,7 @@ async fn facts(cluster: &Cluster, kubernetes: String, survey: impl Future<Output
         namespace: cluster.dapr_namespace().into(),
         kubernetes,
         definitions,
+        is_quick: is_quick && services.is_ok(),
         services,
         endpoint_slices,
         injector_webhook,

@@ -127,6 +127,19 @@ fn deliveries(pods: &[AppPod]) -> impl Iterator<Item = (&String, &Delivery)> {
     pods.iter().filter_map(|pod| Some((&pod.sidecar.pod, pod.delivery.as_ref().ok()?)))
 }
 
+/// A table under a heading. Nothing is shown if there are no rows, and that `is_known` to be all.
+fn section(
+    title: &str,
+    columns: &'static [&'static str],
+    rows: impl Iterator<Item = Vec<Cell>>,
+    is_known: bool,
+) -> Vec<Block> {
+    match Block::table(columns, rows, "Not known.") {
+        Block::Note(_) if is_known => Vec::new(),
+        table => vec![Block::Heading(title.into()), table],
+    }
+}
+
 impl Withheld {
     /// Groups the pods from which the operator withholds the resource, with one entry for each reason.
     fn by_operator(resource: &Resource, pods: &[AppPod]) -> Vec<Self> {
@@ -232,7 +245,7 @@ impl App {
                 sidecar.schedulers(),
             ]
         });
-        let columns = &["pod", "ready", "daprd", "its restarts", "certificate", "roots", "placement", "schedulers"];
+        let columns = &["pod", "ready", "daprd", "daprd restarts", "certificate", "roots", "placement", "schedulers"];
         let identities: BTreeSet<_> =
             self.pods.iter().filter_map(|pod| Some(&pod.certificate.as_ref().ok()?.name)).collect();
         let complaints = self.pods.iter().filter_map(|AppPod { sidecar, .. }| {
@@ -270,14 +283,12 @@ impl App {
                 .iter()
                 .map(|(reason, pods)| Block::note(format!("What was sent to {} is not known: {reason}.", some(pods)))),
         );
-        blocks.extend([
-            Block::Heading("Does not get".into()),
-            Block::table(
-                &["kind", "name", "type or topic", "because"],
-                withheld,
-                none_unless(&gaps, "Only the resources of other namespaces."),
-            ),
-        ]);
+        blocks.extend(section(
+            "Does not get",
+            &["kind", "name", "type or topic", "because"],
+            withheld,
+            gaps.is_empty(),
+        ));
         if self.does_not_get.len() > shown {
             let more = count(self.does_not_get.len() - shown, "more resource");
             blocks.push(Block::note(format!("Not shown: {more} for other apps. --output json has all.")));
@@ -300,21 +311,17 @@ impl App {
             .map(|one| vec![(&one.name).into(), one.hosts.len().to_string().into(), one.active()]);
         let mut blocks = Vec::from_iter(incomplete(&self.gaps));
         let is_known = self.pods.iter().all(|pod| pod.sidecar.reported.is_ok() || !pod.sidecar.is_running);
-        let none = |none| if is_known { none } else { "Not known." };
         blocks.extend(self.health.view(now));
         blocks.extend(self.pods_view(now));
         blocks.extend(self.resources_view(now));
-        blocks.extend([
-            Block::Heading("Subscribes to".into()),
-            Block::table(&["pub/sub", "topic", "subscription"], topics, none("No sidecar reports a topic.")),
-            Block::Heading("Actor types".into()),
-            Block::table(&["type", "hosts", "active"], actors, none("No sidecar hosts one.")),
-            Block::Heading("Jobs and reminders".into()),
-        ]);
-        match &self.jobs {
-            Ok(jobs) => blocks.extend(jobs.view(JOBS, now)),
-            Err(reason) => blocks.push(Block::warning(format!("Not known: {reason}."))),
-        }
+        blocks.extend(section("Subscribes to", &["pub/sub", "topic", "subscription"], topics, is_known));
+        blocks.extend(section("Actor types", &["type", "hosts", "active"], actors, is_known));
+        let jobs = match &self.jobs {
+            Ok(jobs) if jobs.total == 0 && jobs.given_up.is_empty() => return blocks,
+            Ok(jobs) => jobs.view(JOBS, now),
+            Err(reason) => vec![Block::warning(format!("Not known: {reason}."))],
+        };
+        blocks.extend([Block::Heading("Jobs and reminders".into())].into_iter().chain(jobs));
         blocks
     }
 }

@@ -15,8 +15,8 @@ fn what_each_replica_has_sent_is_told_apart_from_what_is_loaded() {
     assert_has(
         &text,
         &[
-            "carts state.in-memory generation 2 to cart-0, 3h ago; generation 1 to cart-1, 5h ago; the newest is 2 by 2 of 2 pods\n",
-            "events pubsub.in-memory generation 2 to 2 pods, 3h to 5h ago not by cart-0, cart-1; the log of daprd tells why\n",
+            "carts state.in-memory cart-0 got generation 2, 3h ago; cart-1 got generation 1, 5h ago; the newest is 2 by 2 of 2 pods\n",
+            "events pubsub.in-memory 2 pods got generation 2, 3h to 5h ago not by cart-0, cart-1; the log of daprd tells why\n",
             "carts state.in-memory withheld from cart-1 for 3h: the sidecar does not read what it is sent\n",
             "locked state.in-memory withheld from cart-0, cart-1 for 3h: a Secret that it refers to does not exist\n",
             "orders state.in-memory its scopes are billing\n",
@@ -30,7 +30,7 @@ fn a_silent_replica_leaves_a_gap_only_for_its_own_sidecars() {
     let mut world = shop::world();
     world.pages.retain(|page, _| !page.starts_with("dapr-operator-1"));
     let gap = "What was sent to cart-1 is not known: port 8081 of dapr-operator-1 does not answer";
-    assert_has(&described(world), &[gap, "carts state.in-memory generation 2 to cart-0, 3h ago by 2 of 2 pods\n"]);
+    assert_has(&described(world), &[gap, "carts state.in-memory cart-0 got generation 2, 3h ago by 2 of 2 pods\n"]);
 }
 
 #[test]
@@ -52,7 +52,8 @@ fn without_the_right_to_forward_ports_nothing_is_called_sent_or_loaded() {
 
 #[test]
 fn an_app_with_actors_but_no_store_has_a_finding_and_is_no_host() {
-    assert_has(&described(shop::world()), &["DAPR1017: it has the actor type \"Cart\"", "No sidecar hosts one."]);
+    let text = described(shop::world());
+    assert!(text.contains("DAPR1017: it has the actor type \"Cart\"") && !text.contains("Actor types:"), "{text}");
     let (_, text) = run(&mut ApiServer::start(shop::world()).dapr("actors --timeout 10m"));
     assert_has(&text, &["No actor type has a host.", "no actor state store (DAPR1017): shop/cart."]);
 }

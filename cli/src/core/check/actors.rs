@@ -54,8 +54,8 @@ pub fn lease(facts: &Facts) -> Option<Verdict> {
     let switch = if service.role == Role::Placement { "--actor-lease" } else { "--placement-actor-lease" };
     let is_replicated = service.wanted >= Some(3);
     if !service.has_switch(switch) {
-        let note = "; note: global.actors.lease=true keeps actors from running twice when a node of placement fails";
-        return Some(Verdict::ok(format!("off{}", if is_replicated { note } else { "" })));
+        let note = "global.actors.lease=true keeps actors from running twice when a node of placement fails";
+        return Some(Verdict::ok("off").noting(is_replicated.then_some(note)));
     }
     let mut notes = Vec::new();
     if !is_replicated {
@@ -63,7 +63,7 @@ pub fn lease(facts: &Facts) -> Option<Verdict> {
     }
     notes.extend(facts.pods.iter().flat_map(|pods| sidecar_notes(pods)));
     notes.extend(withdrawal_note(service));
-    Some(Verdict::ok(notes.iter().fold("on".to_owned(), |text, note| format!("{text}; note: {note}"))))
+    Some(Verdict::ok("on").noting(notes))
 }
 
 /// A note if a replica has stopped giving leases to some sidecars, because their leases expired despite being renewed.

@@ -24,11 +24,14 @@ pub fn all(apps: &Apps) -> Verdict {
         return Verdict::warning(summary + &gap, format!("`{LIST}` has all causes"), "docs/apps.md");
     }
     let noted: Vec<_> = apps.apps.iter().filter(|app| !app.causes.is_empty()).map(AppHealth::path).collect();
-    let notes = format!("; note: `{LIST}` has notes on {} ({})", count(noted.len(), "app"), some(&noted));
-    let summary = if noted.is_empty() { summary } else { summary + &notes };
+    let note =
+        (!noted.is_empty()).then(|| format!("`{LIST}` has notes on {} ({})", count(noted.len(), "app"), some(&noted)));
+    let verdict = Verdict::ok(summary).noting(note);
     match apps.gaps.first().map(ToString::to_string).or(apps.first_not_known().cloned()) {
-        Some(gap) => Verdict { status: Status::Unknown, ..Verdict::ok(format!("{summary}; not checked: {gap}")) },
-        None => Verdict::ok(summary),
+        Some(gap) => {
+            Verdict { status: Status::Unknown, ..Verdict::ok(format!("{}; not checked: {gap}", verdict.message)) }
+        }
+        None => verdict,
     }
 }
 
@@ -37,7 +40,7 @@ pub fn broken(apps: &Apps, now: Timestamp) -> impl Iterator<Item = (String, Verd
         let cause = app.causes.first()?;
         let pods = if cause.pods.is_empty() { String::new() } else { format!(" (in {})", some(&cause.pods)) };
         let message = format!("{}: {}{pods}", app.state(now).text, cause.message);
-        let verdict = Verdict { status: Status::Warning, message, fix: Some(cause.fix.clone()), link: None };
+        let verdict = Verdict { status: Status::Warning, fix: Some(cause.fix.clone()), ..Verdict::ok(message) };
         Some((format!("{ONE}{}", app.path()), verdict))
     })
 }
@@ -49,7 +52,8 @@ pub fn failures(apps: &Apps) -> impl Iterator<Item = (String, Verdict)> {
         let what =
             one.cause.failing.as_deref().unwrap_or_default().replace("the ", "").replace("'s", "").replace(' ', "-");
         let status = if one.cause.is_fault { Status::Warning } else { Status::Ok };
-        let verdict = Verdict { status, message: one.sentence(), fix: Some(one.cause.fix.clone()), link: None };
+        let (is_note, fix) = (!one.cause.is_fault, Some(one.cause.fix.clone()));
+        let verdict = Verdict { status, is_note, fix, ..Verdict::ok(one.sentence()) };
         (format!("failing/{}/{what}", one.namespace), verdict)
     })
 }

@@ -30,8 +30,8 @@ use super::facts::role::Role;
 use super::facts::seen::Seen;
 use super::facts::service::Service;
 use super::health::Apps;
-use super::output::view::{Block, Cell, Colours, Tone};
-use super::output::words::{count, printable};
+use super::output::view::{Block, Cell, Colours};
+use super::output::words::{count, printable, some};
 pub use cluster::{Prerequisites, RIGHTS, Right};
 pub use differences::Setup;
 pub use facts::{Definition, Facts, Probe};
@@ -54,6 +54,11 @@ pub struct Report {
 }
 
 impl Row {
+    /// Whether the row is about neither one app nor one thing that fails, whose IDs have a slash.
+    fn is_general(&self) -> bool {
+        !self.id.contains('/')
+    }
+
     /// The row's ID as a table cell, linked to the web page about the check's subject.
     fn cell(&self) -> Cell {
         let page: &[&str] = match self.id.as_str() {
@@ -168,7 +173,11 @@ impl Report {
     }
 
     fn add(&mut self, id: &str, verdict: impl Into<Option<Verdict>>) {
-        self.checks.extend(verdict.into().map(|verdict| Row { id: id.into(), verdict }));
+        let Some(mut verdict) = verdict.into() else { return };
+        if verdict.is_late() {
+            verdict.fix = Some("the cluster is slow; give it more time, as with --timeout 30s".into());
+        }
+        self.checks.push(Row { id: id.into(), verdict });
     }
 
     /// Whether even the operator could not be checked. The control plane was then not visible to the user, and the
@@ -189,32 +198,51 @@ impl Report {
         self.checks.iter().filter(|row| row.verdict.status == status).count()
     }
 
-    /// The number of rows with each status, worst first, such as "1 failed, 20 ok".
+    /// The number of rows with each status, worst first, such as "1 failed, 2 with a note, 20 ok".
     pub fn summary(&self) -> Cell {
         let kinds = [
-            (Status::Failed, "failed"),
-            (Status::Warning, "with a warning"),
-            (Status::Unknown, "not checked"),
-            (Status::Ok, "ok"),
+            ("FAIL", "failed"),
+            ("warn", "with a warning"),
+            ("?", "not checked"),
+            ("note", "with a note"),
+            ("ok", "ok"),
         ];
-        let present: Vec<_> = kinds.into_iter().filter(|(status, _)| self.count(*status) > 0).collect();
-        let parts: Vec<_> = present.iter().map(|(status, word)| format!("{} {word}", self.count(*status))).collect();
-        Cell::toned(parts.join(", "), present.first().map_or(Tone::Plain, |(status, _)| status.cell().tone))
+        let cells = || self.checks.iter().map(|row| row.verdict.cell());
+        let present = kinds.iter().filter_map(|(label, word)| {
+            let rows: Vec<_> = cells().filter(|cell| cell.text == *label).collect();
+            Some((format!("{} {word}", rows.len()), rows.first()?.tone))
+        });
+        let (parts, tones): (Vec<_>, Vec<_>) = present.unzip();
+        Cell::toned(parts.join(", "), tones.first().copied().unwrap_or_default())
+    }
+
+    /// The rows for people. Those that could not be checked for a common reason become one: on a slow cluster, and for a
+    /// user who may see only one namespace.
+    fn folded(&self) -> Vec<Row> {
+        let is_denied = |it: &Verdict| self.is_blind() && it.message.starts_with("not checked: you may not");
+        let is_late = |it: &Verdict| it.is_late() && it.message.starts_with("not checked");
+        let mut rows = self.checks.clone();
+        for is_folded in [&is_denied as &dyn Fn(&Verdict) -> bool, &is_late] {
+            let folded: Vec<_> = rows.iter().filter(|row| is_folded(&row.verdict)).cloned().collect();
+            if let [.., _, last] = &folded[..] {
+                rows.retain(|row| !is_folded(&row.verdict));
+                let message = format!("{} ({})", last.verdict.message, some(folded.iter().map(|row| &row.id)));
+                rows.insert(
+                    0,
+                    Row { id: count(folded.len(), "check"), verdict: Verdict { message, ..last.verdict.clone() } },
+                );
+            }
+        }
+        rows
     }
 
     pub fn text(&self, colours: Colours) -> String {
-        let width = self.general().map(|row| row.id.len()).max().unwrap_or_default();
-        let mut out = String::new();
-        // A user who may see only one namespace lacks the permissions for most checks, so those rows are folded into
-        // one.
-        let is_folded = |row: &&Row| self.is_blind() && row.verdict.message.starts_with("not checked: you may not");
-        let (folded, rows): (Vec<_>, Vec<_>) = self.checks.iter().partition(is_folded);
-        let folded =
-            folded.first().map(|first| Row { id: count(folded.len(), "check"), verdict: first.verdict.clone() });
-        for Row { id, verdict } in folded.iter().chain(rows) {
-            let status = verdict.status.cell();
+        let (rows, mut out) = (self.folded(), String::new());
+        let width = rows.iter().filter(|row| row.is_general()).map(|row| row.id.len()).max().unwrap_or_default();
+        for Row { id, verdict } in &rows {
+            let status = verdict.cell();
             let status = colours.paint(&format!("{:4}", status.text), status.tone);
-            let _ = writeln!(out, "{status}  {:width$}  {}", printable(id), printable(&verdict.message));
+            let _ = writeln!(out, "{status}  {:width$}  {}", printable(id), printable(verdict.text()));
             for (word, advice) in [("fix", &verdict.fix), ("see", &verdict.link.map(manual::command))] {
                 if let Some(advice) = advice {
                     let _ = writeln!(out, "      {:width$}  {word}: {}", "", printable(advice));
@@ -225,30 +253,22 @@ impl Report {
         out + "\n" + &colours.paint(&summary.text, summary.tone) + "\n"
     }
 
-    /// All rows except those about one app or one thing that fails, which are recognized by a slash in their ID.
-    fn general(&self) -> impl Iterator<Item = &Row> {
-        self.checks.iter().filter(|row| !row.id.contains('/'))
-    }
-
     /// The report for the web overview, with the checks that need attention before those that passed. `apps` is shown
     /// above them, in place of the rows about single apps.
     pub fn view(&self, apps: Vec<Block>) -> Vec<Block> {
-        let (good, others): (Vec<_>, Vec<_>) = self.general().partition(|row| row.verdict.status == Status::Ok);
-        let cells = |row: &Row| vec![row.verdict.status.cell(), row.cell(), (&row.verdict.message).into()];
-        let advised = others.into_iter().map(|row| {
-            let advice = row
-                .verdict
-                .fix
-                .as_ref()
-                .zip(row.verdict.link)
-                .map(|(fix, link)| format!("{fix}; see `{}`", manual::command(link)));
-            [cells(row), vec![Cell::or_none(advice)]].concat()
+        let rows = self.folded().into_iter().filter(Row::is_general);
+        let (mut good, others): (Vec<_>, Vec<_>) = rows.partition(|row| row.verdict.status == Status::Ok);
+        good.sort_by_key(|row| !row.verdict.is_note);
+        let cells = |row: &Row| vec![row.verdict.cell(), row.cell(), row.verdict.text().into()];
+        let advised = others.iter().map(|row| {
+            let see = row.verdict.link.map(|link| format!("; see `{}`", manual::command(link))).unwrap_or_default();
+            [cells(row), vec![Cell::or_none(row.verdict.fix.clone().map(|fix| fix + &see))]].concat()
         });
         let checks = vec![
             Block::Heading("Needs attention".into()),
             Block::table(&["status", "check", "cause", "fix"], advised, "Nothing."),
             Block::Heading("Passed".into()),
-            Block::table(&["status", "check", "result"], good.into_iter().map(cells), "Nothing."),
+            Block::table(&["status", "check", "result"], good.iter().map(cells), "Nothing."),
         ];
         [vec![Block::Note(self.summary())], apps, checks].concat()
     }

@@ -34,9 +34,8 @@ impl Patches {
         let Self { date, advisories, newest, .. } = self;
         let known = format!("on {date} the newest patches of daprd were {}", newest.join(", "));
         let is_old = Offset::UTC.to_datetime(now).duration_since((*date).into()) > MONTH;
-        let note =
-            "; note: that is over a month ago, so newer patches are likely; choose one with the value global.tag";
-        Verdict::ok(format!("{known}{}; advisories: {advisories}", if is_old { note } else { "" }))
+        let note = "that date is over a month ago, so newer patches are likely; choose one with the value global.tag";
+        Verdict::ok(format!("{known}; advisories: {advisories}")).noting(is_old.then_some(note))
     }
 
     /// If this version of daprd has published vulnerabilities, returns the oldest later version that fixes them.

@@ -19,7 +19,7 @@ pub const WARNINGS: &str = "dapr-chart-warnings";
 pub fn chart_warnings(warnings: &str) -> impl Iterator<Item = Verdict> {
     warnings.split("> Warning:").skip(1).map(|paragraph| {
         let words: Vec<_> = paragraph.split_whitespace().filter(|word| *word != ">").collect();
-        Verdict::ok(format!("note: {}", words.join(" ")))
+        Verdict::ok("").noting([words.join(" ")])
     })
 }
 

@@ -181,9 +181,10 @@ pub fn upgrade(facts: &Facts) -> Verdict {
                 "docs/scheduler.md#coming-from-upstreams-scheduler",
             )
         }
-        Some(_) if operator.pod.version().and_then(parse_release) > parse_release(this) => Verdict::ok(format!(
-            "{installed} can be replaced by {this}; note: set global.tag, or new pods get an older sidecar than now"
-        )),
-        Some(_) => Verdict::ok(format!("{installed} can be replaced by {this}")),
+        Some(_) => {
+            let is_older = operator.pod.version().and_then(parse_release) > parse_release(this);
+            let note = is_older.then_some("set global.tag, or new pods get an older sidecar than now");
+            Verdict::ok(format!("{installed} can be replaced by {this}")).noting(note)
+        }
     }
 }

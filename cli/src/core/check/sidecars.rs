@@ -55,9 +55,7 @@ pub fn running(pods: &[Pod]) -> Verdict {
 /// Checks that the sidecars have a supported version, as far as their image tags tell. Known vulnerabilities only add a
 /// note, so that a setup which passed `--strict` before still does.
 pub fn versions(pods: &[Pod], facts: &Facts, patches: &Patches) -> Verdict {
-    let mut verdict = supported(pods, facts);
-    verdict.message.extend(vulnerabilities(pods, patches).map(|note| format!("; note: {note}")));
-    verdict
+    supported(pods, facts).noting(vulnerabilities(pods, patches))
 }
 
 fn vulnerabilities(pods: &[Pod], patches: &Patches) -> Option<String> {

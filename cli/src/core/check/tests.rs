@@ -64,6 +64,7 @@ fn healthy() -> Facts {
         injector_webhook: Ok(typed(&json!({"webhooks": [{"clientConfig": client, "namespaceSelector": {}}]}))),
         injection: Probe { namespace: "shop".into(), answer: Ok(()), was_counted: Ok(true) },
         conversion: Ok(()),
+        is_quick: true,
         anchors: Ok(anchors),
         retired_roots: crate::core::facts::certificate::RetiredRoots::default(),
         issuer_chain: Ok(certificates(300)),
@@ -131,15 +132,20 @@ fn assert_named(fault: impl FnOnce(&mut Facts), expected: &[&str]) {
 fn a_healthy_cluster_has_only_good_rows() {
     let text = Report::health(&healthy()).text(Colours::Off);
     assert!(
-        text.starts_with("ok    kubernetes          Kubernetes v1.30.0 answers\n") && text.ends_with("\n26 ok\n"),
+        text.starts_with("ok    kubernetes          Kubernetes v1.30.0 answers\n")
+            && text.ends_with("\n2 with a note, 24 ok\n"),
         "{text}"
     );
 }
 
 #[test]
 fn a_control_plane_that_is_not_seen_is_neither_good_nor_bad() {
-    let report = Report::health(&Facts { services: Err(Unseen::Late), conversion: Err(Unseen::Late), ..healthy() });
+    let mut slow = Facts { services: Err(Unseen::Late), conversion: Err(Unseen::Late), is_quick: false, ..healthy() };
+    (slow.injection.answer, slow.injection.was_counted) = (Err(Unseen::Late), Err(Unseen::Late));
+    let report = Report::health(&slow);
     assert!(report.is_blind() && report.count(Status::Failed) == 0, "{report:#?}");
+    let text = report.text(Colours::Off);
+    assert!(text.matches("no answer within").count() == 1 && text.contains("--timeout 30s"), "{text}");
     assert!(!Report::health(&healthy()).is_blind());
 }
 
@@ -201,7 +207,14 @@ fn a_limit_is_named_before_it_is_reached() {
 fn a_webhook_that_fails_open_is_not_taken_for_reached() {
     let unreached = |f: &mut Facts| f.injection.was_counted = Ok(false);
     assert_named(unreached, &["injector-webhook: Failed: the way to it is blocked"]);
-    assert_named(|f| f.injection.answer = Err(Unseen::Late), &["injector-webhook: Failed: waits for the injector"]);
+    let late = |was_counted, is_quick| {
+        move |f: &mut Facts| {
+            (f.injection.answer, f.injection.was_counted, f.is_quick) = (Err(Unseen::Late), was_counted, is_quick)
+        }
+    };
+    assert_named(late(Err(Unseen::Late), true), &["injector-webhook: Failed: waits for the injector"]);
+    assert_named(late(Err(Unseen::Late), false), &["injector-webhook: Unknown: no answer"]);
+    assert_named(late(Ok(true), true), &[]);
     let with = |field: &'static str, value: Value| {
         move |f: &mut Facts| {
             unreached(f);

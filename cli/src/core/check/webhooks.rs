@@ -59,7 +59,7 @@ pub fn injection(facts: &Facts) -> Verdict {
     let mut selectors = webhook.into_iter().flat_map(|one| one.namespace_selector.iter().chain(&one.object_selector));
     let has_selectors = selectors.any(|selector| *selector != LabelSelector::default());
     let symptom = match (answer, was_counted) {
-        (Err(Unseen::Late), _) => "a new pod waits for the injector".into(),
+        (Err(Unseen::Late), Ok(false) | Err(_)) if facts.is_quick => "a new pod waits for the injector".into(),
         (Err(Unseen::Failed(error)), _) if error.contains("\"sidecar-injector.dapr.io\"") => error.clone(),
         (_, Ok(true)) => return Verdict::ok("the API server reaches the injector"),
         (Err(reason), _) => return Verdict::unknown(&format!("a dry run of a pod: {reason}")),
@@ -87,7 +87,7 @@ pub fn conversion(facts: &Facts) -> Verdict {
     }
     let symptom = match &facts.conversion {
         Ok(()) => return Verdict::ok("the API server reaches the operator, which converts Subscriptions"),
-        Err(Unseen::Late) if facts.services.is_ok() => "a Subscription of v1alpha1 waits for its conversion",
+        Err(Unseen::Late) if facts.is_quick => "a Subscription of v1alpha1 waits for its conversion",
         Err(Unseen::Failed(error)) if error.contains("conversion webhook") => {
             "Subscriptions of v1alpha1 are not converted"
         }

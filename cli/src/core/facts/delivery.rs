@@ -111,7 +111,7 @@ impl Held {
     }
 }
 
-/// Summarizes which generation of a resource was sent to which pods, and when: "generation 2 to 3 pods, 5m to 2h ago".
+/// Summarizes which generation of a resource was sent to which pods, and when: "3 pods got generation 2, 5m to 2h ago".
 /// `sent` is keyed by pod name, and `pods` is the number of the app's pods. Unless all got the same generation, the
 /// pods are named instead of counted.
 pub fn summary(resource: &Resource, sent: &BTreeMap<String, Sent>, pods: usize, now: Timestamp) -> Cell {
@@ -125,9 +125,9 @@ pub fn summary(resource: &Resource, sent: &BTreeMap<String, Sent>, pods: usize, 
         ages.sort();
         let mut ages: Vec<_> = ages.first().into_iter().chain(ages.last()).copied().map(span).collect();
         ages.dedup();
-        let what = generation.map(|number| format!("generation {number} ")).unwrap_or_default();
+        let what = generation.map_or_else(|| "it".into(), |number| format!("generation {number}"));
         let when = if ages.is_empty() { String::new() } else { format!(", {} ago", ages.join(" to ")) };
-        format!("{what}to {whom}{when}")
+        format!("{whom} got {what}{when}")
     });
     let text = parts.collect::<Vec<_>>().join("; ");
     match resource.generation.filter(|last| generations.keys().flatten().any(|sent| sent < last)) {

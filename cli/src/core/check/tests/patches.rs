@@ -16,7 +16,7 @@ fn the_patches_have_a_date_and_after_a_month_newer_ones_are_likely() {
     for (day, is_old) in [("2026-01-01", false), ("2027-03-31", false), ("2027-04-02", true)] {
         let message = of_march().verdict(format!("{day}T12:00:00Z").parse().unwrap()).message;
         assert!(message.starts_with("on 2027-03-01 the newest patches of daprd were 1.17.5, 1.18.7, 1.19.2;"));
-        assert!(message.ends_with("https://advisories.example"), "{message}");
+        assert!(message.contains("; advisories: https://advisories.example"), "{message}");
         assert_eq!(["newer patches are likely", "global.tag"].map(|part| message.contains(part)), [is_old; 2], "{day}");
     }
 }
