@@ -113,6 +113,11 @@ impl Cluster {
         Self { deadline: self.deadline.part(left.mul_f32(part).max(left.min(least))), ..self.clone() }
     }
 
+    /// Restarts the timeout from now, unless the user has fixed it.
+    pub fn renew(&self) {
+        self.deadline.renew();
+    }
+
     /// Whether the deadline has passed.
     pub fn is_late(&self) -> bool {
         Instant::now() >= self.deadline.at()

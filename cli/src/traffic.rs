@@ -18,7 +18,7 @@ const CONCURRENT: usize = 16;
 /// The default pause between two scrapes for the health of apps.
 const PAUSE: Duration = Duration::from_secs(2);
 /// Max number of scrapes after the first one, for the health of apps.
-const ROUNDS: usize = 4;
+const ROUNDS: usize = 5;
 
 async fn scrape(cluster: &Cluster, pod: &Pod) -> (Seen<Scrape>, Instant) {
     let page = control_plane::metrics(&cluster.within_part_or(0.5, PAUSE), pod).await;
@@ -65,9 +65,9 @@ pub async fn read(cluster: &Cluster, pod: &Pod) -> Option<Seen<Reading>> {
 
 /// Scrapes `pods` again to see which of their requests fail now, and updates their readings in `answers`.
 ///
-/// With `--interval`, it scrapes once after that time. Otherwise it scrapes up to `ROUNDS` times, with short pauses. It
-/// stops when the deadline of `cluster` is near, or when no reading is in doubt. A reading is in doubt if requests to
-/// some peer once succeeded, but have only failed since the first scrape.
+/// With `--interval`, it scrapes once after that time. Otherwise it scrapes up to `ROUNDS` times, with short pauses,
+/// while a reading is in doubt: requests to some peer once succeeded, but have only failed since the first scrape. That
+/// renews the deadline, so that `check` comes to the same result as `apps`, unless the user has fixed it.
 pub async fn watch(cluster: &Cluster, pods: &[&Pod], answers: &mut HashMap<String, Answers>) {
     let (began, timeout) = (Instant::now(), cluster.time_left().max(PAUSE));
     for _ in 0..if pods.is_empty() { 0 } else { ROUNDS } {
@@ -80,7 +80,10 @@ pub async fn watch(cluster: &Cluster, pods: &[&Pod], answers: &mut HashMap<Strin
             }
         }
         let is_in_doubt = answers.values().filter_map(Answers::reading).any(Reading::is_in_doubt);
-        if !is_in_doubt || cluster.interval.is_some() || cluster.time_left() < 2 * PAUSE {
+        if is_in_doubt && cluster.time_left() < 2 * PAUSE {
+            cluster.renew();
+        }
+        if !is_in_doubt || cluster.interval.is_some() || cluster.time_left() < PAUSE + PAUSE / 2 {
             return;
         }
     }

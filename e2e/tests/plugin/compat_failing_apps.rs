@@ -18,6 +18,8 @@ e2e::tests! {
 
 /// For a failure to be shown, and for its warning to end.
 const BOUND: Duration = Duration::from_secs(90);
+/// So many readings in a row must agree.
+const READINGS: usize = 3;
 
 /// Each line has the app whose sidecar is asked, a method, a path, and perhaps a body. These need the backends.
 const ALWAYS: &str = r#"
@@ -34,19 +36,22 @@ odd POST /v1.0/state/second/transaction {"operations":[{"operation":"upsert","re
 odd GET /v1.0/invoke/packer/method/none
 odd GET /v1.0-alpha1/jobs/none
 odd POST /v1.0/publish/events/filtered {"bad":false}
+lean GET /v1.0/invoke/claims/method/healthz
 lean GET /v1.0/invoke/claims/method/none"#;
 const FAILING: &str = r#"
 claims POST /v1.0/publish/events/refunds {"bad":true}
 orders POST /v1.0/invoke/claims/method/api/charge/unreachable-bank/1
 orders GET /v1.0/secrets/kubernetes/forbidden
 orders POST /v1.0/actors/Locker/1/method/open
+claims POST /v1.0/publish/events/plain?metadata.rawPayload=true "text"
+clerk POST /v1.0/workflows/dapr/unknown/start
 orders POST /v1.0-alpha1/jobs/wake {"schedule":"never"}
 orders POST /v1.0/bindings/mail {"operation":"create"}
 orders POST /v1.0-alpha1/conversation/model/converse {"inputs":[{"content":"a"}]}
 orders PUT /v1.0-alpha1/crypto/keys/encrypt
 lean GET /v1.0/invoke/nobody/method/a"#;
 /// The app, what fails, and whether that must be a warning.
-const SHOWN: [(&str, &str, bool); 16] = [
+const SHOWN: [(&str, &str, bool); 18] = [
     ("orders", "the Component store", true),
     ("billing", "the Component store", true),
     ("orders", "the Component locks", true),
@@ -55,15 +60,17 @@ const SHOWN: [(&str, &str, bool); 16] = [
     ("orders", "the Component broker", false),
     ("packer", "the Component broker", true),
     ("claims", "the topic refunds", true),
-    ("orders", "the app claims", false),
+    ("claims", "the topic plain", true),
+    ("clerk", "the workflow unknown", true),
+    ("orders", "the app claims", true),
     ("orders", "the Component kubernetes", false),
     ("orders", "the actor type Locker", true),
-    ("orders", "the sidecar's API for jobs", false),
+    ("orders", "the sidecar's API for jobs", true),
     ("orders", "the Component mail", true),
     ("orders", "the Component model", true),
     ("orders", "the Component keys", true),
     ("lean", "the sidecar's API for HTTP", false),
-    ("porter", "the handler of the binding round", false),
+    ("porter", "the handler of the binding round", true),
 ];
 
 fn kubectl(trial: &Trial, arguments: &[&str]) -> Result<()> {
@@ -117,11 +124,23 @@ async fn are_shown(trial: &Trial) -> Result<Option<()>> {
     Ok(Some(()))
 }
 
+/// What has never succeeded stays a fault, so only the targets that had worked before are looked at.
+async fn are_mended(trial: &Trial) -> Result<Option<()>> {
+    let all = json(trial, &["apps", "--namespace", trial.namespace]).await?;
+    for what in ["the Component store", "the Component locks", "the Component broker", "the topic refunds"] {
+        let failure = item(&all["failures"], "failing", what);
+        ensure!(!failure.is_ok_and(|failure| failure["isFault"] == true), "{all:#}");
+    }
+    Ok(Some(()))
+}
+
 async fn break_and_mend(trial: &Trial) -> Result<()> {
     kubectl(trial, &["apply", "--filename", concat!(env!("CARGO_MANIFEST_DIR"), "/tests/plugin/failing_apps")])?;
     scale_backends(trial, "1")?;
-    for app in
-        ["orders", "billing", "packer", "claims", "porter"].map(app).into_iter().chain([app("lean").configured("lean")])
+    for app in ["orders", "billing", "packer", "claims", "porter", "clerk"]
+        .map(app)
+        .into_iter()
+        .chain([app("lean").configured("lean")])
     {
         trial.apply(app.deployment()).await?;
     }
@@ -138,6 +157,9 @@ async fn break_and_mend(trial: &Trial) -> Result<()> {
     scale_backends(trial, "0")?;
     under_load(trial, FAILING, async {
         wait_for_slowly("all failures are shown", BOUND, async || are_shown(trial).await).await?;
+        for _ in 0..READINGS {
+            are_shown(trial).await?;
+        }
         let checks = json(trial, &["check", "--namespace", trial.namespace, "--timeout=20s"]).await?;
         let row = item(&checks["checks"], "id", "failing/failing-apps/Component-store")?;
         ensure!(row["status"] == "warning" && row.to_string().contains("affects billing, orders"), "{row:#}");
@@ -146,7 +168,10 @@ async fn break_and_mend(trial: &Trial) -> Result<()> {
     .await?;
 
     scale_backends(trial, "1")?;
-    under_load(trial, WORKING, calm()).await
+    under_load(trial, WORKING, async {
+        wait_for_slowly("the Components work again", BOUND, async || are_mended(trial).await).await
+    })
+    .await
 }
 
 async fn failing_requests_are_shown_in_time_and_unusual_ones_give_no_warning() -> Result<()> {

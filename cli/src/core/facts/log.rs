@@ -88,6 +88,11 @@ impl Line {
             .collect()
     }
 
+    /// Whether the line reports an error, rather than a mere warning, without being a debug line.
+    pub fn is_error(&self) -> bool {
+        !self.is_debug() && (self.level == "error" || self.has_any(&["rror", "ail"]))
+    }
+
     pub fn is_debug(&self) -> bool {
         self.level == "debug"
     }

@@ -27,6 +27,9 @@ pub struct Resource {
     pub is_actor_store: bool,
     #[serde(skip)]
     pub backends: Vec<Backend>,
+    /// What the resource has rules for: the fields of a Configuration's `spec`, or the targets of a Resiliency.
+    #[serde(skip)]
+    pub governs: Vec<String>,
     /// For a Component, its `spec.type`, such as `state.redis`.
     #[serde(rename = "type", skip_serializing_if = "Option::is_none")]
     pub component_type: Option<String>,
@@ -84,7 +87,7 @@ impl fmt::Display for Gap {
 pub fn incomplete(gaps: &[Gap]) -> Option<Block> {
     let first = gaps.first()?;
     let kinds = some(gaps.iter().map(|gap| gap.plural));
-    Some(Block::warning(format!("Incomplete, without {kinds}: {}.", first.reason)))
+    Some(Block::warning(format!("Incomplete, because {kinds} could not be listed: {}.", first.reason)))
 }
 
 /// The text for an empty list. It is `none` if everything was read, and "Not known." if the list may be empty only
@@ -99,6 +102,8 @@ impl Resource {
         let (json, kind) = (object.json(), object.kind().name());
         let spec = &json["spec"];
         let scopes = [&json["scopes"], &spec["scopes"]].map(items).into_iter().find(|scopes| !scopes.is_empty());
+        let targets = spec["targets"].as_object().into_iter().flat_map(|targets| targets.values());
+        let governed = targets.chain((kind == "Configuration").then_some(spec)).filter_map(|it| it.as_object());
         object.kind().api_version().starts_with("dapr.io/").then(|| Self {
             namespace: object.namespace().into(),
             kind,
@@ -106,6 +111,7 @@ impl Resource {
             generation: json["metadata"]["generation"].as_u64(),
             is_actor_store: rules::is_actor_store(object),
             backends: Backend::all(object),
+            governs: governed.flat_map(|fields| fields.keys().cloned()).collect(),
             component_type: (kind == "Component").then(|| text(&spec["type"]).into()),
             topic: (kind == "Subscription")
                 .then(|| Topic { pubsub: text(&spec["pubsubname"]).into(), topic: text(&spec["topic"]).into() }),

@@ -29,14 +29,10 @@ impl<'a> Hosts<'a> {
     }
 }
 
-fn lacks_store(app: &Subject<'_>) -> bool {
-    app.survey.gap("components").is_none() && !app.resources().any(|resource| resource.is_actor_store)
-}
-
 /// Whether the sidecar hosts no actors because its app lacks an actor state store. That applies from daprd 1.18 on.
 /// Older sidecars still run actors, but without state.
 fn hosts_nothing(app: &Subject<'_>, sidecar: Running<'_>) -> bool {
-    sidecar.reported().is_some_and(Metadata::is_since_1_18) && lacks_store(app)
+    sidecar.reported().is_some_and(Metadata::is_since_1_18) && app.lacks_actor_store()
 }
 
 pub fn causes(app: &Subject<'_>, hosts: &Hosts<'_>) -> Vec<Cause> {
@@ -65,7 +61,7 @@ fn unplaced(app: &Subject<'_>, sidecar: Running<'_>) -> Option<Cause> {
     let own = sidecar.actor_types().find(|name| !name.starts_with(INTERNAL));
     let what = own.map_or_else(|| "workflows".into(), |name| format!("the actor type {name}"));
     let reported = sidecar.reported().filter(|_| sidecar.actor_types().next().is_some())?;
-    if lacks_store(app) {
+    if app.lacks_actor_store() {
         let message = format!("it has {what}, but gets no actor state store");
         let cause = Cause::fault("NoActorStore", message, rule::NO_ACTOR_STORE.fix);
         return Some(cause.only_if(own.is_some() && hosts_nothing(app, sidecar)));

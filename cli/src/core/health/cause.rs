@@ -29,13 +29,16 @@ pub struct Cause {
     /// The targets of the failing requests, such as Components, topics or other apps.
     #[serde(skip)]
     pub peers: Vec<Peer>,
+    /// For a note that may well be a fault, a sentence about what is not known. The app then does not count as healthy.
+    #[serde(skip)]
+    pub(super) doubt: Option<String>,
 }
 
 impl Cause {
     pub(super) fn fault(reason: &'static str, message: impl Into<String>, fix: impl Into<String>) -> Self {
         let (message, fix) = (message.into(), fix.into());
-        let (since, pods, component, failing, peers) = Default::default();
-        Self { reason, is_fault: true, message, fix, since, pods, component, failing, peers }
+        let (since, pods, component, failing, peers, doubt) = Default::default();
+        Self { reason, is_fault: true, message, fix, since, pods, component, failing, peers, doubt }
     }
 
     pub(super) fn note(reason: &'static str, message: impl Into<String>, fix: impl Into<String>) -> Self {

@@ -24,7 +24,8 @@ pub fn causes(app: &Subject<'_>) -> Vec<Cause> {
         return logged;
     }
     let lost = given_up(app).map_or(logged, |cause| vec![cause]);
-    failing(app).or_else(|| late(app)).into_iter().chain(lost).collect()
+    let waiting = failing(app).into_iter().chain(late(app)).min_by_key(|cause| !cause.is_fault);
+    waiting.into_iter().chain(lost).collect()
 }
 
 /// The cause if a sidecar cannot deliver jobs: the app has no port or no handler, or the log shows a recent failure.
@@ -102,15 +103,18 @@ fn given_up(app: &Subject<'_>) -> Option<Cause> {
     Some(Cause::fault("JobsGivenUp", message, fix).since(since).only_if(keeps_failing(lost)))
 }
 
-/// A note if jobs or reminders have been due for over a minute. It is never a fault: a job also stays due while the app
-/// works on it, and jobs outlive the apps that scheduled them.
+/// The cause if jobs or reminders have been due for over a minute. It is a fault only if the app's sidecars cannot get
+/// them: a job also stays due while the app works on it, and jobs outlive the apps that scheduled them.
 fn late(app: &Subject<'_>) -> Option<Cause> {
     let are_all_known = app.running().all(|sidecar| sidecar.reported().is_some());
     let is_hosted = |name: &str| app.running().flat_map(Running::actor_types).any(|hosted| hosted == name);
     let has_no_host = |job: &Job| are_all_known && job.actor_type().is_some_and(|name| !is_hosted(name));
-    // A workflow's activity may run for hours, so workflow reminders count as late only if no sidecar hosts their actor
-    // type.
-    let is_late = |job: &&&Job| app.has_lasted(job.due, GRACE) && (job.workflow_app().is_none() || has_no_host(job));
+    let is_cut_off =
+        app.serving().all(|one| one.reported().is_some_and(|it| it.scheduler.connected_addresses.is_empty()));
+    // A workflow's activity may run for hours, so workflow reminders count as late only if nothing can run them.
+    let is_late = |job: &&&Job| {
+        app.has_lasted(job.due, GRACE) && (job.workflow_app().is_none() || has_no_host(job) || is_cut_off)
+    };
     let late: Vec<_> = app.jobs.iter().filter(is_late).collect();
     let job = late.first()?;
     let others = if late.len() > 1 { format!(", as are {} more", late.len() - 1) } else { String::new() };
@@ -130,6 +134,10 @@ fn late(app: &Subject<'_>) -> Option<Cause> {
             }
         };
         ("JobsWait", format!("; the app has no {what}"), fix.into())
+    } else if is_cut_off {
+        let message = format!("{} is overdue{others}; the sidecar is not connected to the scheduler", job.title());
+        let fix = app.serving().next()?.way_to(app, Role::Scheduler);
+        return Some(Cause::fault("JobsWait", message, fix).since(job.due_since()));
     } else {
         ("JobsLate", "; the app may still be at work".into(), list(app))
     };

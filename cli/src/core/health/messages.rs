@@ -6,18 +6,13 @@ use rules::{nearest, rule};
 
 use super::cause::Cause;
 use super::subject::{Running, Subject};
-use super::{calls, deliveries, sidecar};
+use super::{calls, sidecar};
 use crate::core::facts::sidecar::Metadata;
 use crate::core::output::words::some;
 
 pub fn causes(app: &Subject<'_>) -> Vec<Cause> {
     let of_pods = app.serving().flat_map(|sidecar| {
-        let single = [
-            no_port(app, sidecar),
-            not_subscribed(app, sidecar),
-            deliveries::uncounted(app, sidecar),
-            unstarted_bindings(app, sidecar),
-        ];
+        let single = [no_port(app, sidecar), not_subscribed(app, sidecar), unstarted_bindings(app, sidecar)];
         let all = missing_components(app, sidecar).into_iter().chain(single.into_iter().flatten());
         all.map(move |cause| cause.of(sidecar.pod))
     });

@@ -9,7 +9,6 @@
 mod actors;
 mod calls;
 mod cause;
-mod deliveries;
 mod evidence;
 mod jobs;
 mod messages;
@@ -24,8 +23,9 @@ mod symptom;
 #[cfg(test)]
 mod tests;
 mod view;
+mod witness;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
 use rules::{Severity, rule};
@@ -50,7 +50,7 @@ pub enum Health {
     Degraded,
     /// No fault was found, but no pod is ready yet.
     Starting,
-    /// No fault was found, but not everything about the app's pods could be read.
+    /// No fault was found, but something could not be read, or the app's requests fail in a way that may be normal.
     Unknown,
     Healthy,
     /// The app is meant to have no running pod now, for example because it is scaled to zero.
@@ -73,10 +73,10 @@ pub struct AppHealth {
     /// The app's faults, followed by its notes. Faults of its workloads and pods come first, because they may explain
     /// the others.
     pub causes: Vec<Cause>,
-    /// Sentences about what could not be read from the app's sidecars.
+    /// Sentences about what could not be read from the app's sidecars, or could not be told from it.
     pub not_known: Vec<String>,
-    /// Whether the sidecars have counted any request of a known kind. If not, `health` says nothing about whether
-    /// requests would succeed.
+    /// Whether the app's sidecars or those of its callers have counted any request of a known kind. If not, `health`
+    /// says nothing about whether requests would succeed.
     pub has_counted_requests: bool,
     /// The requests that the app's sidecars have counted since they started, by peer. `None` if no sidecar's metrics
     /// were read.
@@ -112,10 +112,12 @@ impl Failure {
         let mut groups = BTreeMap::<_, Vec<_>>::new();
         for app in apps {
             for cause in app.causes.iter().filter(|cause| cause.failing.is_some()) {
-                groups.entry((&app.namespace, &cause.failing)).or_default().push((app.app_id.clone(), cause));
+                // Each app has its own sidecar, so the faults of its API may have different causes.
+                let own = (cause.is_fault && cause.reason == "RequestsFail").then_some(&app.app_id);
+                groups.entry((&app.namespace, &cause.failing, own)).or_default().push((app.app_id.clone(), cause));
             }
         }
-        let all = groups.into_iter().filter_map(|((namespace, _), group)| {
+        let all = groups.into_iter().filter_map(|((namespace, ..), group)| {
             let (mut app_ids, causes): (Vec<_>, Vec<_>) = group.into_iter().unzip();
             app_ids.dedup();
             let cause = causes.into_iter().min_by_key(|it| (!it.is_fault, it.since.is_none(), it.since))?.clone();
@@ -166,6 +168,13 @@ impl Apps {
         let subjects = Subject::all(survey, evidence);
         let hosts = actors::Hosts::of(&subjects);
         let mut apps: Vec<_> = subjects.iter().map(|app| judge(app, &subjects, &hosts)).collect();
+        // Only the caller's sidecar counts a call that is proxied to a gRPC app.
+        let flows = apps.iter().flat_map(|app| app.flows.iter().flatten().map(move |(peer, _)| (app, peer)));
+        let calls = flows.filter(|(_, peer)| peer.kind == Kind::Call);
+        let called: BTreeSet<_> = calls.map(|(app, peer)| format!("{}/{}", app.namespace, peer.name)).collect();
+        for app in &mut apps {
+            app.has_counted_requests |= called.contains(&app.path());
+        }
         apps.sort_by_key(|app| (app.health, app.causes.is_empty()));
         // These kinds matter only to the rules of `analyze`, which itself reports when it cannot read them.
         let matters = |gap: &&Gap| !["secrets", "serviceaccounts", "horizontalpodautoscalers"].contains(&gap.plural);
@@ -192,8 +201,9 @@ impl Apps {
 
 fn judge<'a>(app: &Subject<'a>, apps: &[Subject<'a>], hosts: &actors::Hosts<'_>) -> AppHealth {
     let (mut requests, jobs) = (requests::causes(app, apps), jobs::causes(app));
-    // If `jobs::causes` has found something, drop the causes derived from the sidecars' job counters, which say less.
-    requests.retain(|cause| jobs.is_empty() || cause.peers.iter().all(|peer| peer.kind != Kind::Job));
+    // `jobs::causes` says more than the sidecars' job counters, unless only these show a fault.
+    let is_told = |cause: &Cause| jobs.iter().any(|job| job.is_fault >= cause.is_fault);
+    requests.retain(|cause| !is_told(cause) || cause.peers.iter().all(|peer| peer.kind != Kind::Job));
     let found = [
         pods::causes(app),
         calls::causes(app, apps),
@@ -204,7 +214,8 @@ fn judge<'a>(app: &Subject<'a>, apps: &[Subject<'a>], hosts: &actors::Hosts<'_>)
         requests,
     ];
     let mut causes = Cause::merged(found.into_iter().flatten());
-    let (ready, not_known) = (app.ready(), app.not_known());
+    let (ready, mut not_known) = (app.ready(), app.not_known());
+    not_known.extend(causes.iter().filter(|cause| !cause.is_fault).find_map(|cause| cause.doubt.clone()));
     let pods = app.pods.iter().filter(|pod| !pod.has_done_its_work).count();
     let is_idle = app.pods.is_empty() && app.wanted() == 0;
     for cause in causes.iter_mut().filter(|_| is_idle) {

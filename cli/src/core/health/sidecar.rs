@@ -35,7 +35,7 @@ pub const UNREACHABLE: [&str; 9] = [
     "produced zero addresses",
 ];
 /// Substrings of authentication and authorization errors. Some lack their first letter, to match in either case.
-pub const UNAUTHORIZED: [&str; 7] =
+const UNAUTHORIZED: [&str; 7] =
     ["WRONGPASS", "NOAUTH", "uthenticat", "nauthorized", "denied", "orbidden", "credential"];
 
 /// Explains why a sidecar has exited.
@@ -172,7 +172,7 @@ pub fn wait(app: &Subject<'_>, sidecar: Running<'_>) -> Cause {
         .or_else(uncertified);
     found.unwrap_or_else(|| {
         let words = match sidecar.answers.map(|answers| &answers.log) {
-            Some(Ok(log)) => log.last_words().map(|line| format!(": {}", line.quote())).unwrap_or_default(),
+            Some(Ok(_)) => failure.map(|line| format!(": {}", line.quote())).unwrap_or_default(),
             Some(Err(reason)) => format!("; why is not known: {reason}"),
             None => String::new(),
         };

@@ -19,7 +19,7 @@ use crate::core::facts::sidecar::Metadata;
 use crate::core::facts::workload::Workload;
 use crate::core::jobs::Job;
 use crate::core::output::words::some;
-use crate::core::traffic::Reading;
+use crate::core::traffic::{Counts, Peer, Reading};
 
 /// The grace period for a pod's start, and for other conditions that may be transient, before they count as a fault.
 pub const GRACE: SignedDuration = SignedDuration::from_mins(1);
@@ -63,6 +63,27 @@ impl<'a> Running<'a> {
 
     pub fn reading(self) -> Option<&'a Reading> {
         self.answers?.reading()
+    }
+
+    /// The log lines that report failures, newest first.
+    pub fn failures(self) -> impl Iterator<Item = &'a Line> {
+        self.log().into_iter().flat_map(Log::failures)
+    }
+
+    /// The requests between the scrapes, by peer.
+    pub fn recent(self) -> impl Iterator<Item = (&'a Peer, &'a Counts)> {
+        self.reading().into_iter().flat_map(|reading| &reading.recent)
+    }
+
+    /// Whether the sidecar was given no address for placement or the scheduler, which turns off what needs them.
+    pub fn lacks_address(self, role: Role) -> bool {
+        self.daprd.flag(&format!("--{}-host-address", role.name())).is_none_or(str::is_empty)
+    }
+
+    /// The fix to suggest if this sidecar is not connected to placement or the scheduler.
+    pub fn way_to(self, app: &Subject<'_>, role: Role) -> String {
+        let off = format!("remove the empty annotation dapr.io/{0}-host-address, or install {0}", role.name());
+        if self.lacks_address(role) { off } else { app.way_to(role) }
     }
 
     pub fn has_used(self, component: &str) -> bool {
@@ -178,6 +199,15 @@ impl<'a> Subject<'a> {
 
     pub fn components(&self) -> impl Iterator<Item = &'a Resource> {
         self.resources().filter(|resource| resource.kind == "Component")
+    }
+
+    /// Whether all objects of these kinds were read. Only then may a cause say that one of them is missing.
+    pub fn knows_all(&self, plurals: &[&str]) -> bool {
+        plurals.iter().all(|plural| self.survey.gap(plural).is_none())
+    }
+
+    pub fn lacks_actor_store(&self) -> bool {
+        self.knows_all(&["components"]) && !self.resources().any(|resource| resource.is_actor_store)
     }
 
     /// Whether the app has ready pods, but none of them has an app port, so that it cannot be called.

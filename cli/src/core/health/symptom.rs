@@ -9,6 +9,16 @@ use crate::core::traffic::{Counts, Kind, Peer, Reading};
 
 /// The min number of failures that is not dismissed as chance.
 pub const FAILURES: u8 = 3;
+/// The min number of failures that is not dismissed as the retries of one message, job, reminder or activity.
+const RETRIES: u8 = 10;
+/// The min number of successes that shows that requests used to succeed as a rule.
+const HABIT: u8 = 10;
+/// How long a failure must have gone on before it is reported from the log, or counts as lasting by the counters.
+pub const REPEATS: SignedDuration = SignedDuration::from_secs(20);
+/// The HTTP and gRPC statuses with which the other end rejects a request whatever it asks for. Unlike a 404 or a
+/// conflict, they are no answers of normal work.
+const REJECTIONS: [&str; 10] =
+    ["401", "403", "405", "413", "415", "431", "7", "16", "PermissionDenied", "Unauthenticated"];
 /// The usual max gap between two log lines of the same failure, and between its last line and now. A longer gap ends a
 /// `Streak`.
 pub const PAUSE: SignedDuration = SignedDuration::from_secs(75);
@@ -18,7 +28,7 @@ pub const PAUSE: SignedDuration = SignedDuration::from_secs(75);
 pub enum Extent {
     /// All requests between the scrapes failed, or all except the reads of state.
     All,
-    /// Between the scrapes, only some requests failed, or all got a refusal that can be normal, such as a 404.
+    /// Between the scrapes, only some requests failed.
     Some,
     /// No request ended between the scrapes. Before that, at least `FAILURES` failed, and none ever succeeded.
     Ever,
@@ -34,7 +44,8 @@ pub struct Symptom<'a> {
     pub extent: Extent,
     /// The counts between the scrapes, or since the sidecar's start if no request ended between them.
     pub counts: &'a Counts,
-    pub has_ever_worked: bool,
+    /// The counts since the sidecar's start.
+    total: &'a Counts,
     /// The time between the first and the last scrape.
     pub seconds: f64,
 }
@@ -45,47 +56,64 @@ impl<'a> Symptom<'a> {
         reading.recent.iter().chain(earlier).filter_map(move |(peer, counts)| {
             let total = reading.total.get(peer).unwrap_or(counts);
             let recent = reading.recent.get(peer).filter(|it| it.successes + it.failures() > 0.0);
-            let (counts, has_ever_worked) = (recent.unwrap_or(total), total.successes > 0.0);
             let extent = match recent {
+                // The caller's sidecar reports the refusals of an app.
+                Some(it) if it.errors == 0.0 && peer.kind == Kind::Serve => return None,
                 Some(it) if it.only_fails() => Extent::All,
-                Some(it) if it.errors > 0.0 || it.successes == 0.0 && peer.kind != Kind::Serve => Extent::Some,
+                Some(it) if it.errors > 0.0 => Extent::Some,
                 // Ignore old failures that prove nothing. Requests without a recorded path include probes, which fail
                 // while a sidecar starts. Ambiguous failures of publishing have no topic, while the successes are
                 // counted by topic.
                 None if peer.kind == Kind::Api || peer.kind == Kind::Publish && total.ambiguous > 0.0 => return None,
-                None if !has_ever_worked && total.errors >= FAILURES.into() => Extent::Ever,
+                None if total.only_fails() && total.errors >= FAILURES.into() => Extent::Ever,
                 None if total.errors > 0.0 => Extent::Past,
                 _ => return None,
             };
-            Some(Self { peer, extent, counts, has_ever_worked, seconds: reading.seconds })
+            Some(Self { peer, extent, counts: recent.unwrap_or(total), total, seconds: reading.seconds })
         })
     }
 
-    /// Whether at least one error is certainly a real one, rather than a possibly normal answer such as a missing
-    /// optional secret.
+    pub fn has_worked(&self) -> bool {
+        !self.total.only_fails()
+    }
+
+    /// Whether the counters show real errors, rather than possibly normal answers such as a missing optional secret.
     pub fn is_unambiguous(&self) -> bool {
-        self.counts.errors > self.counts.ambiguous
+        let Counts { errors, ambiguous, refusals, .. } = self.counts;
+        errors > ambiguous && errors >= refusals || self.counts.status().is_some_and(|it| REJECTIONS.contains(&it))
     }
 
-    /// Whether the counters alone confirm a fault: the scrapes span at least a minute, in which requests only failed,
-    /// with at least `FAILURES` unambiguous errors.
-    pub fn is_watched(&self) -> bool {
-        self.extent == Extent::All
-            && self.seconds >= 60.0
-            && self.counts.errors - self.counts.ambiguous >= FAILURES.into()
+    /// Whether requests that used to succeed as a rule now end in errors, which normal work does not explain.
+    pub fn has_changed(&self) -> bool {
+        self.counts.errors > self.counts.refusals && self.total.proper_successes() >= HABIT.into()
     }
 
-    /// The counts for a message. "3 of 4 in 2s, with 500" means that 3 of 4 requests failed within 2 s, mostly with the
-    /// status 500.
+    /// Whether the counters show that requests have only failed for some time. Counters have no timestamps, so this is
+    /// an estimate: the failures so far are as many as `REPEATS` bring at the present rate. Or else no request has ever
+    /// succeeded, and one has failed for each minute of the sidecar's `age`, so that an old burst fades.
+    pub fn has_lasted(&self, age: Option<SignedDuration>) -> bool {
+        let is_retried = self.peer.kind.is_inbound() && !matches!(self.peer.kind, Kind::Serve | Kind::InputBinding);
+        let (failures, minutes) = (self.total.failures(), age.map_or(0.0, |age| age.as_secs_f64() / 60.0));
+        let goes_on = self.extent == Extent::All
+            && !Reading::is_chance(self.counts, self.total, self.seconds)
+            && failures / self.counts.failures() * self.seconds >= REPEATS.as_secs_f64();
+        failures >= if is_retried { RETRIES } else { FAILURES }.into()
+            && (goes_on || !self.has_worked() && (1.0..=failures).contains(&minutes))
+    }
+
+    /// The counts for a message. "3 of 4 in 2s, 9 of 70 since the sidecar started, with 500" means that so many
+    /// requests have failed, mostly with the status 500.
     pub fn figures(&self) -> String {
-        let Counts { successes, errors, refusals, .. } = self.counts;
-        let time = match self.extent {
-            Extent::All | Extent::Some => format!("in {:.0}s", self.seconds),
-            Extent::Ever | Extent::Past => "since the sidecar started".into(),
+        let share = |it: &Counts| {
+            let failed = if self.counts.errors > 0.0 { it.errors } else { it.refusals };
+            format!("{failed} of {}", it.successes + it.failures())
+        };
+        let recent = match self.extent {
+            Extent::All | Extent::Some => format!("{} in {:.0}s, ", share(self.counts), self.seconds),
+            Extent::Ever | Extent::Past => String::new(),
         };
         let status = self.counts.status().map(|status| format!(", with {status}")).unwrap_or_default();
-        let failed = if *errors > 0.0 { errors } else { refusals };
-        format!("{failed} of {} {time}{status}", successes + errors + refusals)
+        format!("{recent}{} since the sidecar started{status}", share(self.total))
     }
 }
 
@@ -104,34 +132,43 @@ impl<'a> Streak<'a> {
     }
 
     /// Like `of`, but only for the lines that have the same wording as the newest one. The streak is empty if that line
-    /// is older than half of `PAUSE`, because an ongoing failure would have been logged since.
-    pub fn of_last(lines: impl Iterator<Item = &'a Line>, now: Timestamp) -> Self {
+    /// is older than half of `pause`, because an ongoing failure would have been logged since.
+    pub fn of_last(lines: impl Iterator<Item = &'a Line>, now: Timestamp, pause: SignedDuration) -> Self {
         let mut lines = lines.peekable();
-        let last = lines.peek().filter(|it| it.time > now.checked_sub(PAUSE / 2).ok()).map(|line| line.wording());
-        Self::of(lines.filter(|line| last == Some(line.wording())), now, PAUSE)
+        let last = lines.peek().filter(|it| it.time > now.checked_sub(pause / 2).ok()).map(|line| line.wording());
+        Self::of(lines.filter(|line| last == Some(line.wording())), now, pause)
     }
 
     pub fn since(&self) -> Option<Timestamp> {
         self.0.last()?.time
     }
 
+    pub fn length(&self) -> Option<SignedDuration> {
+        Some(self.0.first()?.time?.duration_since(self.since()?))
+    }
+
     /// Whether the streak has at least `FAILURES` lines, and spans at least `time`.
     pub fn repeats_for(&self, time: SignedDuration) -> bool {
-        let length = || Some(self.0.first()?.time?.duration_since(self.since()?));
-        self.0.len() >= FAILURES.into() && length().is_some_and(|length| length >= time)
+        self.0.len() >= FAILURES.into() && self.length().is_some_and(|length| length >= time)
     }
 
     pub fn has_any(&self, parts: &[&str]) -> bool {
         self.0.iter().any(|line| line.has_any(parts))
     }
 
-    /// The text of the newest line for a message. Credentials are masked, and the text after a known marker of an app's
-    /// response, such as `body:`, is cut off, because it may be private.
+    /// The HTTP status with which the app has answered, if the newest line has it.
+    pub fn status(&self) -> Option<&'a str> {
+        let status = self.0.first()?.message.rsplit_once("status code returned: ")?.1.get(..3);
+        status.filter(|status| status.parse::<u16>().is_ok())
+    }
+
+    /// The text of the newest line for a message. Credentials are masked, and of an app's response only the status is
+    /// kept, because the rest may be private.
     pub fn words(&self) -> Option<String> {
-        let answers = ["body:", "error from actor service:"];
-        let message = answers
-            .iter()
-            .fold(&*self.0.first()?.message, |text, mark| text.split_inclusive(mark).next().unwrap_or(text));
-        Some(quote(message))
+        let answers = ["body:", "error from actor service", "processing pub/sub event", "processing bulk"];
+        let whole = &*self.0.first()?.message;
+        let message = answers.iter().fold(whole, |text, mark| text.split_inclusive(mark).next().unwrap_or(text));
+        let status = self.status().filter(|_| message != whole).map(|status| format!(", with {status}"));
+        Some(quote(message) + &status.unwrap_or_default())
     }
 }

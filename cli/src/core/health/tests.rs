@@ -100,7 +100,7 @@ impl Shop {
             failed_attempts,
         };
         self.evidence.jobs = Ok(Jobs { total: 1, jobs: vec![job], ..default() });
-        self
+        self.reports(json!({"scheduler": {"connected_addresses": ["a"]}}))
     }
 
     fn judged(&self) -> Apps {
@@ -204,6 +204,9 @@ fn a_slow_start_is_a_fault_only_after_a_minute_and_beside_ready_pods_after_ten()
     waiting(600).with(|shop| shop.add_pod("cart-1", "cart")).is(Health::Degraded, "AppPortClosed");
     let unlogged = waiting(60).logs(0, &[]).reports(json!({"actorRuntime": {"runtimeStatus": "INITIALIZING"}}));
     unlogged.is(Health::Down, "AppPortClosed");
+    let harmless = Log::read("t level=info msg=\"Scheduler stream connected\"", None);
+    let words = waiting(5).with(|shop| shop.answers().log = Ok(harmless)).is(Health::Starting, "(SidecarNotReady)");
+    assert!(!words.contains("stream"), "{words}");
 }
 
 #[test]
@@ -315,6 +318,7 @@ fn jobs_are_a_fault_without_a_port_or_if_they_keep_failing_but_not_if_they_are_o
     Shop::new().flags(&[]).job(None, 0).is(Health::Degraded, "NoAppPort");
     Shop::new().job(None, 5).is(Health::Degraded, "JobsFail");
     Shop::new().job(None, 0).is(Health::Healthy, "(JobsLate)");
+    assert!(Shop::new().job(None, 0).reports(json!({})).is(Health::Degraded, "JobsWait").contains("not connected"));
     assert!(Shop::new().job(Some("Gone/1"), 0).is(Health::Healthy, "(JobsWait)").contains("no host of Gone"));
 }
 

@@ -44,13 +44,17 @@ fn of_path(path: &str) -> Option<Peer> {
     Some(Peer { kind, name: name.into(), topic: None })
 }
 
-/// Determines the kind of a gRPC request from its method. `None` for the requests of other sidecars, of workflow
-/// workers and of this plugin, and for any other method of Dapr's API that matches no entry of `APIS`.
+/// Determines the kind of a gRPC request from its method. Of the requests of other sidecars, only the calls of
+/// actors count here. `None` also for those of workflow workers and of this plugin, and for any other method of Dapr's
+/// API that matches no entry of `APIS`.
 fn of_method(method: &str) -> Option<Peer> {
     let kind = match method.trim_start_matches('/').split_once('/')? {
         ("TaskHubSidecarService", name) if !["StartInstance", "RaiseEvent"].contains(&name) => return None,
         ("dapr.proto.runtime.v1.Dapr" | "TaskHubSidecarService", name) => {
             APIS.iter().find(|(.., parts)| parts.split(' ').any(|part| name.contains(part)))?.0
+        }
+        ("dapr.proto.internals.v1.ServiceInvocation", "CallActor") => {
+            return Some(Peer { kind: Kind::Serve, name: "clients of actors".into(), topic: None });
         }
         (service, _) if service.starts_with("dapr.proto.") => return None,
         _ => Kind::Call,

@@ -20,6 +20,8 @@ pub enum Kind {
     /// A reminder or a timer of an actor.
     Reminder,
     Activity,
+    /// A run of a workflow, which is counted when it ends or when a turn of it fails.
+    Execution,
     Call,
     Actor,
     Workflow,
@@ -90,13 +92,25 @@ impl Kind {
         self >= Self::Publish || matches!(self, Self::Consume | Self::InputBinding)
     }
 
+    /// The prefix of the types of the Components that serve such requests. `None` also for secrets, because the sidecar
+    /// has a secret store built in.
+    pub fn component_type(self) -> Option<&'static str> {
+        Some(match self {
+            Self::Publish => "pubsub.",
+            Self::OutputBinding => "bindings.",
+            Self::State => "state.",
+            Self::Configuration => "configuration.",
+            Self::Conversation => "conversation.",
+            Self::Crypto => "crypto.",
+            Self::Lock => "lock.",
+            _ => return None,
+        })
+    }
+
     /// The outcome of a failed request of this kind. It is ambiguous where failures also occur in normal operation: a
-    /// secret may be optional, and the 404 of an HTTP binding or a request for a missing job counts as an error.
-    /// Failures of jobs, reminders and activities may all be the retries of a single one.
+    /// secret may be optional, and a request for a missing job counts as an error.
     pub(super) fn failure(self) -> Outcome {
-        use Kind::{Activity, Api, Job, OutputBinding, Reminder, Schedule, Secret};
-        let is_ambiguous = matches!(self, Secret | OutputBinding | Schedule | Job | Reminder | Activity | Api);
-        if is_ambiguous { Outcome::Ambiguous } else { Outcome::Error }
+        if matches!(self, Self::Secret | Self::Schedule | Self::Api) { Outcome::Ambiguous } else { Outcome::Error }
     }
 }
 
@@ -106,11 +120,15 @@ impl Counts {
         self.errors + self.refusals
     }
 
-    /// Whether there are errors and no other outcomes. Successful reads of state are disregarded, unless some reads
-    /// have failed too.
-    pub fn only_fails(&self) -> bool {
+    /// The number of successes without the reads of state. Those count only if some reads have failed too.
+    pub fn proper_successes(&self) -> f64 {
         let [good, bad] = self.reads;
-        self.errors > 0.0 && self.successes + self.refusals <= if bad > 0.0 { 0.0 } else { good }
+        self.successes - if bad > 0.0 { 0.0 } else { good }
+    }
+
+    /// Whether there are failures, and no proper successes.
+    pub fn only_fails(&self) -> bool {
+        self.failures() > 0.0 && self.proper_successes() <= 0.0
     }
 
     /// The most frequent status of the failures.

@@ -1,9 +1,14 @@
 //! The request counts of one sidecar over two or more scrapes, from which the health check sees which requests fail
 //! now.
 
-use super::counts::{Flows, Kind};
+use std::collections::BTreeSet;
+
+use super::counts::{Counts, Flows, Kind};
 use super::scrape::Scrape;
 use crate::core::facts::seen::{Seen, Unseen};
+
+/// For how many seconds, or else for how many requests, only failures must be seen to rule out chance.
+const SURE_AFTER: (f64, f64) = (7.0, 10.0);
 
 #[derive(Clone, Debug, Default)]
 pub struct Reading {
@@ -14,13 +19,15 @@ pub struct Reading {
     pub recent: Flows,
     /// The time between the first scrape and the latest one; 0 until there is a second scrape.
     pub seconds: f64,
+    /// The targets whose circuit breakers were open at the first scrape.
+    pub open_breakers: BTreeSet<String>,
     /// Why a later scrape has failed. It is set only if no later scrape had succeeded before.
     pub missed: Option<Unseen>,
 }
 
 impl Reading {
     pub fn new(first: Scrape) -> Self {
-        Self { total: first.flows(), first, ..Self::default() }
+        Self { total: first.flows(), open_breakers: first.open_breakers.clone(), first, ..Self::default() }
     }
 
     /// Updates the reading with a later scrape, which was made `seconds` after the first one.
@@ -38,11 +45,16 @@ impl Reading {
         self.total.iter().any(|(peer, counts)| counts.errors > 0.0 || counts.refusals > 0.0 && peer.kind != Kind::Serve)
     }
 
-    /// Whether requests to some peer have succeeded in the past, but have only failed since the first scrape, as judged
-    /// by `Counts::only_fails`. That may still be chance, so another scrape is worthwhile.
+    /// Whether it may be chance that the `recent` requests to a peer have only failed for `seconds`, given that others
+    /// in its `total` have succeeded.
+    pub fn is_chance(recent: &Counts, total: &Counts, seconds: f64) -> bool {
+        recent.only_fails() && !total.only_fails() && seconds < SURE_AFTER.0 && recent.failures() < SURE_AFTER.1
+    }
+
+    /// Whether the failures of the requests to some peer may be chance, so that another scrape is worthwhile.
     pub fn is_in_doubt(&self) -> bool {
         self.recent
             .iter()
-            .any(|(peer, it)| it.only_fails() && self.total.get(peer).is_some_and(|it| it.successes > 0.0))
+            .any(|(peer, it)| self.total.get(peer).is_some_and(|all| Self::is_chance(it, all, self.seconds)))
     }
 }

@@ -28,12 +28,13 @@ const COMPONENTS: [(&str, Kind); 10] = [
 ];
 /// Further metrics that count work delivered to the app. Each has its kind, and the label that holds the peer's name,
 /// or an empty string if there is none. For example, a bulk subscription does not record its Component.
-const WORK: [(&str, Kind, &str); 5] = [
+const WORK: [(&str, Kind, &str); 6] = [
     ("dapr_component_pubsub_ingress_bulk_event_count", Kind::Consume, ""),
     ("dapr_component_job_success_count", Kind::Job, ""),
     ("dapr_runtime_actor_reminders_fired_total", Kind::Reminder, "actor_type"),
     ("dapr_runtime_actor_timers_fired_total", Kind::Reminder, "actor_type"),
     ("dapr_runtime_workflow_activity_execution_count", Kind::Activity, "activity_name"),
+    ("dapr_runtime_workflow_execution_count", Kind::Execution, "workflow_name"),
 ];
 
 #[derive(Clone, Debug, Default)]
@@ -63,13 +64,15 @@ fn answer(labels: &str) -> Outcome {
     }
 }
 
-/// Classifies an operation of a Component, or work of the app, by its labels. Two failures are ambiguous for any kind:
-/// a dropped message may just have expired, and a failed transaction may be just an ETag conflict.
+/// Classifies an operation of a Component, or work of the app, by its labels. Some failures are ambiguous: a dropped
+/// message may just have expired, a failed transaction may be just an ETag conflict, and a binding may just lack the
+/// object that it is asked for.
 fn outcome(kind: Kind, labels: &str) -> Outcome {
-    match ["success", "status", "process_status"].iter().find_map(|name| label(labels, name)) {
-        None | Some("true" | "success") => Outcome::Success,
-        Some("drop") => Outcome::Ambiguous,
-        _ if label(labels, "operation") == Some("transaction") => Outcome::Ambiguous,
+    let status = ["success", "status", "process_status"].iter().find_map(|name| label(labels, name));
+    match (status, label(labels, "operation")) {
+        (None | Some("true" | "success" | "terminated"), _) => Outcome::Success,
+        (Some("drop"), _) | (_, Some("transaction")) => Outcome::Ambiguous,
+        (_, Some("get" | "delete")) if kind == Kind::OutputBinding => Outcome::Ambiguous,
         _ => kind.failure(),
     }
 }

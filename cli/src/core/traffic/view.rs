@@ -24,6 +24,7 @@ impl Kind {
             Self::Job => "runs jobs",
             Self::Reminder => "runs reminders",
             Self::Activity => "runs activity",
+            Self::Execution => "runs workflow",
             Self::Actor => "actors",
             Self::Workflow => "workflows",
             Self::Schedule => "jobs",
@@ -78,13 +79,16 @@ impl Traffic {
         let none = |none| if self.not_known.is_empty() { none } else { "Not known." };
         let silent = self.not_known.values().next().map(|reason| {
             let sidecars = count(self.not_known.len(), "sidecar");
-            Block::warning(format!("Incomplete, without {sidecars} ({}): {reason}.", some(self.not_known.keys())))
+            Block::warning(format!(
+                "Incomplete, because {sidecars} ({}) could not be read: {reason}.",
+                some(self.not_known.keys())
+            ))
         });
         let mut blocks = Vec::from_iter(silent);
         blocks.extend([
             Block::Heading("Apps".into()),
             Block::table(
-                &["namespace", "app", "in/s", "errors", "p95", "out/s", "errors", "p95"],
+                &["namespace", "app", "in/s", "in errors", "in p95", "out/s", "out errors", "out p95"],
                 apps,
                 none("No sidecar runs."),
             ),

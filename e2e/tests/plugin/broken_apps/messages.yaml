@@ -1,6 +1,6 @@
 # https://github.com/dapr/dapr/issues/4290
 # post: astray /v1.0/publish/events/astray-orders {}
-# fault: astray MessagesRefused every message of astray-orders with 404
+# fault: astray MessagesRefused correct the route of the subscription
 apiVersion: dapr.io/v1alpha1
 kind: Component
 metadata: {name: events}

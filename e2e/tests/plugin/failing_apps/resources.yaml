@@ -77,3 +77,15 @@ apiVersion: dapr.io/v1alpha1
 kind: Configuration
 metadata: {name: lean}
 spec: {metrics: {enabled: true, http: {increasedCardinality: false}}}
+---
+apiVersion: dapr.io/v2alpha1
+kind: Subscription
+metadata: {name: plain}
+scopes: [claims]
+spec: {pubsubname: events, topic: plain, routes: {default: /api/orders/handle}}
+---
+apiVersion: dapr.io/v1alpha1
+kind: Component
+metadata: {name: files}
+scopes: [clerk]
+spec: {type: state.in-memory, version: v1, metadata: [{name: actorStateStore, value: "true"}]}
