@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use informer::Health;
+use informer::WatchHealth;
 use parking_lot::Mutex;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
@@ -28,20 +28,20 @@ struct Confirmations {
 
 #[derive(Debug)]
 struct Watched {
-    health: watch::Receiver<Health>,
+    health: watch::Receiver<WatchHealth>,
     /// Whether the injector is meant to work without the permission for this watch.
     is_optional: bool,
 }
 
 impl Ages {
     /// Includes a watch in the age of `kind`, for as long as that watch runs.
-    pub fn watch(&self, kind: &'static str, health: watch::Receiver<Health>) {
+    pub fn watch(&self, kind: &'static str, health: watch::Receiver<WatchHealth>) {
         self.add(kind, Watched { health, is_optional: false });
     }
 
     /// Like [`Self::watch`], for a watch that the injector may lack the permission for. While it is forbidden and has
     /// never completed a list, it is left out of the metric.
-    pub fn watch_if_allowed(&self, kind: &'static str, health: watch::Receiver<Health>) {
+    pub fn watch_if_allowed(&self, kind: &'static str, health: watch::Receiver<WatchHealth>) {
         self.add(kind, Watched { health, is_optional: true });
     }
 

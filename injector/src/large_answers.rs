@@ -10,21 +10,21 @@ use runtime::CancellationToken;
 use tokio::task::spawn_blocking;
 
 use crate::core::size::MAX_PATCH;
-use crate::turns::{Turns, Waiter};
+use crate::permits::{Permits, Waiter};
 
 /// Max bytes of large patches that are not sent yet, in total and for each client address. The API server reads its
 /// responses at once, so its patches do not count for long.
 const UNSENT: Bounds = Bounds { total: 6 * MAX_PATCH, per_address: MAX_PATCH * 3 / 2 };
 
 pub struct LargeAnswers {
-    turns: Turns,
+    permits: Permits,
     unsent: Limiter<Displaceable, CancellationToken>,
 }
 
 /// A serialized response, which holds its share of the `UNSENT` limit until it is dropped.
 struct Unsent {
     json: Vec<u8>,
-    _permit: Permit<Displaceable, CancellationToken>,
+    _share: Permit<Displaceable, CancellationToken>,
 }
 
 impl AsRef<[u8]> for Unsent {
@@ -36,7 +36,7 @@ impl AsRef<[u8]> for Unsent {
 impl LargeAnswers {
     /// `connections` is the server's max number of connections, from which the max number of waiting reviews follows.
     pub fn new(connections: usize) -> Self {
-        Self { turns: Turns::new(1, connections), unsent: Limiter::new(UNSENT) }
+        Self { permits: Permits::new(1, connections), unsent: Limiter::new(UNSENT) }
     }
 
     /// Waits until no other large response is being built, and then runs `answer` to build this one. `patch` is the
@@ -50,12 +50,12 @@ impl LargeAnswers {
         patch: usize,
         answer: impl FnOnce() -> Vec<u8> + Send + 'static,
     ) -> Option<Bytes> {
-        let turn = self.turns.take(waiter).await?;
+        let permit = self.permits.take(waiter).await?;
         let newcomer = Newcomer { address: waiter.address, amount: patch, activity: Displaceable::Never };
-        let permit = self.unsent.admit(newcomer).0?;
+        let share = self.unsent.admit(newcomer).0?;
         let made = spawn_blocking(move || {
-            let _turn = turn;
-            Unsent { json: answer(), _permit: permit }
+            let _permit = permit;
+            Unsent { json: answer(), _share: share }
         });
         made.await.ok().map(Bytes::from_owner)
     }

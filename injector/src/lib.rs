@@ -26,9 +26,9 @@ pub mod fair_queue;
 pub mod large_answers;
 pub mod metrics;
 pub mod owners;
+pub mod permits;
 pub mod sidecar_defaults;
 pub mod status;
-pub mod turns;
 pub mod webhook;
 
 use std::sync::Arc;

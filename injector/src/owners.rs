@@ -9,7 +9,7 @@ use tokio::time::error::Elapsed;
 use tokio::time::{Instant, timeout_at};
 
 use crate::core::controller::Controller;
-use crate::turns::{Turns, Waiter};
+use crate::permits::{Permits, Waiter};
 
 /// Max number of concurrent lookups for admission reviews. At 20 ms each, that is enough for 800 pods a second.
 const AT_ONCE: usize = 16;
@@ -20,7 +20,7 @@ pub const PAUSE: Duration = Duration::from_millis(100);
 /// Verifies the controllers of pods that ask for the containers of Components, with a limit on concurrent lookups.
 pub struct Owners {
     client: Client,
-    turns: Turns,
+    permits: Permits,
 }
 
 /// Why a controller could not be verified. This may only be logged: in a response, it would reveal which controllers
@@ -40,16 +40,16 @@ pub enum LookupError {
 impl Owners {
     /// `connections` is the server's max number of connections, from which the max number of waiting reviews follows.
     pub fn new(client: Client, connections: usize) -> Self {
-        Self { client, turns: Turns::new(AT_ONCE, connections) }
+        Self { client, permits: Permits::new(AT_ONCE, connections) }
     }
 
     pub async fn verify(&self, controller: &Controller, waiter: Waiter<'_>) -> Result<(), LookupError> {
-        let mut turn = self.turns.take(waiter).await.ok_or(LookupError::Busy)?;
+        let mut permit = self.permits.take(waiter).await.ok_or(LookupError::Busy)?;
         // Set the pause before the lookup and clear it on success, so that it also applies if the client cancels its
         // request.
-        turn.pause = PAUSE;
+        permit.pause = PAUSE;
         look_up(&self.client, controller, waiter.deadline).await?;
-        turn.pause = Duration::ZERO;
+        permit.pause = Duration::ZERO;
         Ok(())
     }
 }

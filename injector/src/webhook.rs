@@ -33,8 +33,8 @@ use crate::events::Notices;
 use crate::large_answers::LargeAnswers;
 use crate::metrics::{Metrics, Reason};
 use crate::owners::Owners;
+use crate::permits::Waiter;
 use crate::status::BadRequest;
-use crate::turns::Waiter;
 
 /// Max size of a request body. The API server accepts objects of up to 3 MiB, and a review contains such an object.
 const MAX_BODY: usize = 8 * 1024 * 1024;

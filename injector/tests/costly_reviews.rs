@@ -138,8 +138,8 @@ fn the_most_costly_reviews_fit_into_the_limits_of_the_strict_example() {
             let (time, answer) = alone(&webhook, MUTATE, body.clone()).await;
             println!("{case}: {} bytes, {} in the answer, {time:?}, {} MiB so far", body.len(), answer.len(), peak());
             assert_fits(case);
-            let most = ordinary * u32::try_from(ORDINARY_REVIEWS + (body.len() >> 10)).unwrap();
-            assert!(time < most, "{case}: {time:?} instead of at most {most:?}");
+            let max = ordinary * u32::try_from(ORDINARY_REVIEWS + (body.len() >> 10)).unwrap();
+            assert!(time < max, "{case}: {time:?} instead of at most {max:?}");
         }
         for (case, body) in &amplified {
             alone(&webhook, "/advise", body.replace(r#""object":{"#, r#""object":{"kind":"Pod","#)).await;

@@ -107,8 +107,8 @@ impl Gate {
 
     /// Whether the replacement of an evicted pod is still starting and not yet overdue. A pod that was spared because
     /// of it should be tried again soon.
-    pub async fn is_under_way(&self) -> bool {
-        self.history().await.is_under_way(self.started.elapsed())
+    pub async fn is_in_progress(&self) -> bool {
+        self.history().await.is_in_progress(self.started.elapsed())
     }
 
     /// Locks the history of evictions. Before returning it, asks the API server about the replacements that are due for

@@ -196,7 +196,7 @@ impl OldRoots {
     async fn await_replacement(&self) {
         let until = Instant::now() + PATIENCE;
         self.report_overdue().await;
-        while Instant::now() < until && self.gate.is_under_way().await {
+        while Instant::now() < until && self.gate.is_in_progress().await {
             sleep(LOOK_EVERY).await;
         }
         self.report_overdue().await;

@@ -409,7 +409,7 @@ impl ResourceStore {
         let shards: Vec<_> = self.shards.read().by_namespace.values().filter(needs_much).cloned().collect();
         for shard in shards {
             let mut state = shard.state.lock();
-            if state.index.old_versions() > limits.most {
+            if state.index.old_versions() > limits.max {
                 state.index.forget_old_versions();
             }
             let old_versions = state.index.old_versions();

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use identity::Namespace;
-use informer::{Collection, Health, Informer, Object, State, is_missing};
+use informer::{Collection, Informer, Object, State, WatchHealth, is_missing};
 use k8s_openapi::api::core::v1::Secret;
 use kube::Client;
 use kube::api::{ApiResource, GetParams};
@@ -61,7 +61,7 @@ impl SecretChanges {
 
 struct Watched {
     task: AbortHandle,
-    health: watch::Receiver<Health>,
+    health: watch::Receiver<WatchHealth>,
 }
 
 pub struct Secrets {
@@ -186,7 +186,7 @@ impl Secrets {
     /// Fetches the referenced Secrets again in each namespace where watching is forbidden. In the others, the watch
     /// reports every change.
     fn poll(&mut self) {
-        let is_forbidden = |health: &Health| health.state == State::Failing && health.is_forbidden;
+        let is_forbidden = |health: &WatchHealth| health.state == State::Failing && health.is_forbidden;
         let unwatched = self.watched.iter().filter(|(_, watched)| is_forbidden(&watched.health.borrow()));
         let unwatched: Vec<Namespace> = unwatched.map(|(namespace, _)| namespace.clone()).collect();
         unwatched.into_iter().map(Event::Polled).for_each(|event| self.step(event));

@@ -82,9 +82,9 @@ async fn convert(
     let own = conversions.of_address.of(address);
     let _first_of_address = own.acquire().await;
     // The lock's guard moves into the blocking task, because the conversion keeps running if the client disconnects.
-    let turn = Arc::clone(&conversions.turn).lock_owned().await;
+    let one_at_a_time = Arc::clone(&conversions.one_at_a_time).lock_owned().await;
     let converted = spawn_blocking(move || {
-        let _turn = turn;
+        let _guard = one_at_a_time;
         conversions.convert(&body, address)
     });
     Ok(converted.await.unwrap_or_else(|error| {
@@ -96,9 +96,9 @@ async fn convert(
 struct Conversions {
     metrics: WebhookMetrics,
     /// The lock that makes large requests convert one at a time, on a blocking thread.
-    turn: Arc<Mutex<()>>,
-    /// Lets only one request of each client address wait for `turn`. So a client that floods the webhook delays the API
-    /// server by at most one conversion.
+    one_at_a_time: Arc<Mutex<()>>,
+    /// Lets only one request of each client address wait for `one_at_a_time`. So a client that floods the webhook
+    /// delays the API server by at most one conversion.
     of_address: KeyedSemaphores<IpAddr>,
     /// Rate-limits log lines by the client's address, because the names in a request may be forged.
     log: LogLimiter<IpAddr>,
@@ -106,7 +106,7 @@ struct Conversions {
 
 impl Conversions {
     fn new(metrics: WebhookMetrics) -> Self {
-        Self { metrics, turn: Arc::default(), of_address: KeyedSemaphores::new(1), log: LogLimiter::strict() }
+        Self { metrics, one_at_a_time: Arc::default(), of_address: KeyedSemaphores::new(1), log: LogLimiter::strict() }
     }
 
     fn convert(&self, body: &[u8], address: IpAddr) -> Response {

@@ -6,8 +6,8 @@
 mod chunks;
 mod client;
 mod command;
-mod destination;
 pub mod file;
+mod folder;
 mod offline;
 mod restore;
 mod service;

@@ -216,7 +216,7 @@ impl Hub {
             }
             if let Some(leader) = &mut self.leader {
                 leader.reads.start(&self.parts.replica);
-                self.writer.propose(leader.term, leader.dispatcher.under_way());
+                self.writer.propose(leader.term, leader.dispatcher.in_flight());
             }
         }
     }
@@ -367,8 +367,8 @@ impl Hub {
             Input::Write(write) if self.leader.is_some() => self.writer.push(write),
             Input::Write(Write { reply: Some(reply), .. }) => drop(reply.send(Err(Refusal::NotLeading))),
             Input::Write(Write { reply: None, .. }) => {}
-            Input::Unserved { audiences, reply } => {
-                drop(reply.send(self.leader.as_ref().and_then(|leader| leader.dispatcher.unserved(audiences))));
+            Input::Unserved { destinations, reply } => {
+                drop(reply.send(self.leader.as_ref().and_then(|leader| leader.dispatcher.unserved(destinations))));
             }
             Input::Importing => self.step(Event::Importing),
             Input::StreamOpened { watch, outbox, results } => self.open_stream(watch, outbox, results),

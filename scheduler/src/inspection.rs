@@ -68,9 +68,9 @@ impl inspector_server::Inspector for Inspector {
 fn given_up_job(tick: GivenUpTick) -> GivenUpJob {
     let GivenUpTick { key, target, app_id, last_failure, attempts, in_a_row, finished_ticks, was_last, .. } = tick;
     GivenUpJob {
-        namespace: target.audience.namespace.to_string(),
+        namespace: target.destination.namespace.to_string(),
         app_id,
-        actor_type: match &target.audience.recipients {
+        actor_type: match &target.destination.recipients {
             Recipients::ActorType(name) => name.to_string(),
             Recipients::App(_) => String::new(),
         },

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use raft::Leadership;
 
 use crate::core::{
-    Audience, Job, JobRecord, JobView, Jobs, MAX_INLINE, RequestId, Selection, Sizes, Spec, UploadId, may_repeat,
+    Destination, Job, JobRecord, JobView, Jobs, MAX_INLINE, RequestId, Selection, Sizes, Spec, UploadId, may_repeat,
 };
 use crate::grpc::status::Refusal;
 use crate::hub::{HubHandle, Input, MAX_WRITE};
@@ -115,15 +115,16 @@ impl JobStore {
     }
 
     /// Total bytes of the jobs of an app or actor type, according to this replica's store. Also works on a follower.
-    pub fn size_of(&self, audience: &Audience) -> usize {
-        self.replica.machine.with(|state| state.jobs().size_of(audience))
+    pub fn size_of(&self, destination: &Destination) -> usize {
+        self.replica.machine.with(|state| state.jobs().size_of(destination))
     }
 
     /// Whether a sidecar is connected for any job of the namespace. `None` if this replica does not know all streams.
     pub async fn is_served(&self, namespace: Arc<str>) -> Option<bool> {
-        let of_namespace = move |jobs: &JobView| Ok(jobs.audiences().filter(|it| it.namespace == namespace).collect());
-        let audiences: Vec<Audience> = self.search(of_namespace).await.ok()?;
-        Some(audiences.len() > self.hub.unserved(audiences).await?.len())
+        let of_namespace =
+            move |jobs: &JobView| Ok(jobs.destinations().filter(|it| it.namespace == namespace).collect());
+        let destinations: Vec<Destination> = self.search(of_namespace).await.ok()?;
+        Some(destinations.len() > self.hub.unserved(destinations).await?.len())
     }
 
     /// Size in bytes of the content of a job that is stored in parts, according to this replica's store. `None` for
@@ -160,13 +161,13 @@ impl JobStore {
         selection: Selection,
         convert: impl Fn(Arc<Job>) -> T + Send + 'static,
     ) -> Result<Vec<T>, Refusal> {
-        let most = self.limits.in_memory;
+        let max = self.limits.in_memory;
         self.search(move |jobs| {
             let (mut found, mut size) = (Vec::new(), 0);
             for job in jobs.list(&selection) {
                 size += job.spec.size();
-                if size > most {
-                    return Err(Refusal::LongList { most });
+                if size > max {
+                    return Err(Refusal::LongList { max });
                 }
                 found.extend(jobs.whole(job).map(&convert));
             }

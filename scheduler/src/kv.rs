@@ -77,8 +77,8 @@ impl JobTable for JobStore {
         &self,
         look: impl FnOnce(&JobView, usize) -> Result<T, status::Refusal> + Send + 'static,
     ) -> Result<T, status::Refusal> {
-        let most = self.limits().in_memory;
-        self.search(move |jobs| look(jobs, most)).await
+        let max = self.limits().in_memory;
+        self.search(move |jobs| look(jobs, max)).await
     }
 
     fn now(&self) -> Timestamp {

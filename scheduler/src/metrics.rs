@@ -17,9 +17,9 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::Registry;
 
-use crate::core::{Audience, Outcome, Recipients, Target};
+use crate::core::{Destination, Outcome, Recipients, Target};
 pub use etcd::Etcd;
-pub use health::Health;
+pub use health::HealthMetrics;
 pub use limits::Limits;
 pub use without_sidecar::WithoutSidecar;
 
@@ -39,11 +39,11 @@ impl Kind {
     const UNKNOWN: Self = Self { r#type: "unknown" };
 
     pub fn of(target: &Target) -> Self {
-        Self::of_audience(&target.audience)
+        Self::of_destination(&target.destination)
     }
 
-    pub fn of_audience(audience: &Audience) -> Self {
-        match audience.recipients {
+    pub fn of_destination(destination: &Destination) -> Self {
+        match destination.recipients {
             Recipients::App(_) => Self { r#type: "job" },
             Recipients::ActorType(_) => Self { r#type: "actor" },
         }
@@ -74,7 +74,7 @@ pub struct Metrics {
     /// The metrics of concurrency limits, which only the leader reports.
     pub limits: Limits,
     pub etcd: Etcd,
-    pub health: Health,
+    pub health: HealthMetrics,
     /// 1 on the leader.
     leader: Gauge,
     voters: Gauge,
@@ -106,7 +106,7 @@ impl Metrics {
             unknown: UnknownMessages::default(),
             limits: Limits::default(),
             etcd: Etcd::register(registry),
-            health: Health::register(registry),
+            health: HealthMetrics::register(registry),
             leader: Gauge::default(),
             voters: Gauge::default(),
             missing_voters: Gauge::default(),

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `verify` | verifies checksums in the background |
 //! | `disk` | distinguishes a failing disk from a damaged file |
-//! | `task` | what a replica does about its [health](raft::Health), and the [steps](crate::core::cluster::recovery) of the command |
+//! | `task` | what a replica does about its [health](raft::StoreHealth), and the [steps](crate::core::cluster::recovery) of the command |
 //! | `restart` | restarts the process in place, which is the only way to close all files of the store |
 //! | `files` | sets stores aside, and keeps marker files that make this crash-safe |
 //! | `salvage` | builds a new store from the readable jobs of a damaged one |

@@ -69,8 +69,8 @@ async fn assert_well(sentry: &Sentry) {
         let answer = timeout(Duration::from_secs(1), get(port, "/healthz", &[])).await;
         assert_eq!(answer.expect("an answer in a second").unwrap().0, 200);
     }
-    let most = sentry.process.most_memory_mib();
-    assert!(most < MEMORY_MIB, "{most} MiB");
+    let max = sentry.process.most_memory_mib();
+    assert!(max < MEMORY_MIB, "{max} MiB");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

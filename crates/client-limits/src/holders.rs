@@ -543,8 +543,8 @@ mod tests {
                     _ => {
                         let before = run.holders.held_by(address(last));
                         let refused = run.admit_amount(last, amount, second).is_err();
-                        let most = (0..5).map(|last| run.holders.held_by(address(last))).max().unwrap();
-                        prop_assert!(!refused || before > 0 || most <= amount);
+                        let max = (0..5).map(|last| run.holders.held_by(address(last))).max().unwrap();
+                        prop_assert!(!refused || before > 0 || max <= amount);
                     }
                 }
                 let held = run.holders.entries.values().map(|entry| entry.amount).sum::<usize>();

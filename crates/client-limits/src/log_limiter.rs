@@ -23,7 +23,7 @@ const LONGEST: usize = 256;
 /// Rate-limits log lines per cause. `K` identifies a cause, such as an address, a namespace or a call site.
 #[derive(Debug)]
 pub struct LogLimiter<K> {
-    most: u32,
+    max: u32,
     window: Duration,
     counts: Mutex<HashMap<K, Count>>,
 }
@@ -44,9 +44,9 @@ impl<K> Default for LogLimiter<K> {
 }
 
 impl<K> LogLimiter<K> {
-    /// Allows `most` lines of each cause in every `window`.
-    pub fn new(most: u32, window: Duration) -> Self {
-        Self { most, window, counts: Mutex::default() }
+    /// Allows `max` lines of each cause in every `window`.
+    pub fn new(max: u32, window: Duration) -> Self {
+        Self { max, window, counts: Mutex::default() }
     }
 
     /// Allows 10 lines per cause and minute. Meant for warnings, where a few lines are enough to show the problem.
@@ -74,7 +74,7 @@ impl<K: Eq + Hash> LogLimiter<K> {
         if now - count.since >= self.window {
             (count.since, count.written) = (now, 0);
         }
-        if count.written >= self.most {
+        if count.written >= self.max {
             count.left_out += 1;
             return None;
         }

@@ -213,8 +213,8 @@ impl Admission {
         }
         let key: Key = (peer.uri().map(|uri| uri.to_string().into()), peer.remote_addr().ip().to_canonical());
         let (tenant, displaced) = (Tenant::of(peer), CancellationToken::new());
-        let most = if is_local_proxy(key.1) { usize::MAX } else { self.per_peer };
-        let added = self.open.lock().add(key.clone(), tenant.clone(), most, displaced.clone());
+        let max = if is_local_proxy(key.1) { usize::MAX } else { self.per_peer };
+        let added = self.open.lock().add(key.clone(), tenant.clone(), max, displaced.clone());
         let id = added.map_err(|full| match full {
             Full::Peer => self.counters.refuse_for_peer(key.0.as_deref(), key.1),
             Full::Tenant(held) => self.counters.refuse_in_total(&tenant, held),

@@ -76,10 +76,10 @@ impl Open {
         self.all.used_ratio()
     }
 
-    /// Adds a connection, evicting idle ones if a limit requires it. `most` is the maximum number of connections of its
+    /// Adds a connection, evicting idle ones if a limit requires it. `max` is the maximum number of connections of its
     /// peer. `displaced` is cancelled if this connection is evicted later.
-    pub fn add(&mut self, key: Key, tenant: Tenant, most: usize, displaced: CancellationToken) -> Result<Id, Full> {
-        if let Some(peer) = self.by_peer.get(&key).filter(|peer| peer.open >= most) {
+    pub fn add(&mut self, key: Key, tenant: Tenant, max: usize, displaced: CancellationToken) -> Result<Id, Full> {
+        if let Some(peer) = self.by_peer.get(&key).filter(|peer| peer.open >= max) {
             let oldest = peer.idle.first().copied();
             oldest.and_then(|id| self.displace(id)).ok_or(Full::Peer)?;
         }

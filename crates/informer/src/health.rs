@@ -25,7 +25,7 @@ pub enum State {
 
 /// The health of an informer. The last known objects stay valid in every state.
 #[derive(Debug, Clone)]
-pub struct Health {
+pub struct WatchHealth {
     /// What the informer does at the moment.
     pub state: State,
     /// Whether the caller has received a complete list at least once, or was told that the resource does not exist.
@@ -41,7 +41,7 @@ pub struct Health {
     pub last_error: Option<Arc<str>>,
 }
 
-impl Health {
+impl WatchHealth {
     pub(crate) fn new() -> Self {
         let alive_at = Instant::now();
         Self {

@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 use crate::collection::{Collection, Key, Object, WATCH_SECONDS};
 use crate::discovery;
 use crate::failure::{Failure, FailureKind};
-use crate::health::{Counts, Health, State};
+use crate::health::{Counts, State, WatchHealth};
 use crate::listing::{ANSWER_TIMEOUT, Listed, list_pages};
 use crate::schedule::{Next, Outcome, Progress, Schedule};
 
@@ -53,7 +53,7 @@ pub struct Informer {
     client: Client,
     collection: Collection,
     counts: Arc<Counts>,
-    health: watch::Sender<Health>,
+    health: watch::Sender<WatchHealth>,
     /// Whether the caller works without this informer, so that its failures are no reason for a warning.
     is_optional: bool,
 }
@@ -71,7 +71,7 @@ impl Informer {
             client,
             collection,
             counts: Arc::default(),
-            health: watch::Sender::new(Health::new()),
+            health: watch::Sender::new(WatchHealth::new()),
             is_optional: false,
         }
     }
@@ -89,7 +89,7 @@ impl Informer {
     }
 
     /// Current health. Can be read while [`Informer::run`] runs.
-    pub fn health(&self) -> watch::Receiver<Health> {
+    pub fn health(&self) -> watch::Receiver<WatchHealth> {
         self.health.subscribe()
     }
 
@@ -323,7 +323,7 @@ impl<T: Send, M: FnMut(&Object<'_>) -> Option<T> + Send, E: FnMut(Event<T>) + Se
         }
     }
 
-    /// Updates the state in [`Health`]. Logs the start and end of failures and of polling, and repeats a lasting
+    /// Updates the state in [`WatchHealth`]. Logs the start and end of failures and of polling, and repeats a lasting
     /// failure every [`LOG_AGAIN`].
     fn enter(&mut self, state: State) {
         let before = self.informer.health.borrow().state;

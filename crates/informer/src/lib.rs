@@ -2,8 +2,8 @@
 //! failures of the API server.
 //!
 //! An [`Informer`] requests lists and watches of a [`Collection`] and passes each [`Event`] to the caller. It keeps no
-//! cache. The pure module `schedule` decides about the next request and the pause before it. [`Health`] can be read at
-//! any time. A [`ReadCache`] uses informers to save repeated reads of named objects.
+//! cache. The pure module `schedule` decides about the next request and the pause before it. [`WatchHealth`] can be
+//! read at any time. A [`ReadCache`] uses informers to save repeated reads of named objects.
 //!
 //! This replaces the `watcher` of kube-runtime, which
 //!
@@ -42,7 +42,7 @@ mod schedule;
 
 pub use collection::{Collection, Key, Object};
 pub use failure::is_missing;
-pub use health::{Counts, Health, State};
+pub use health::{Counts, State, WatchHealth};
 pub use informer::{Event, Informer};
 pub use listing::{ListError, list};
 pub use read_cache::ReadCache;

@@ -10,7 +10,7 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use crate::collection::Collection;
-use crate::health::Health;
+use crate::health::WatchHealth;
 use crate::informer::Informer;
 
 /// Caches the answer to a read of some objects while watches show that they are unchanged.
@@ -19,7 +19,7 @@ use crate::informer::Informer;
 /// missing or the API server fails, every read goes to the API server. So a caller that reads regularly polls only then.
 pub struct ReadCache<T> {
     cached: Arc<Mutex<Cached<T>>>,
-    healths: Vec<watch::Receiver<Health>>,
+    healths: Vec<watch::Receiver<WatchHealth>>,
     _informers: JoinSet<()>,
 }
 

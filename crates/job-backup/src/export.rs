@@ -112,16 +112,16 @@ impl<R: Read + Seek> Gob<R> {
         key.strip_prefix(folder.as_bytes()).map(Vec::from).ok_or_else(|| self.damaged(fault()))
     }
 
-    fn bytes(&mut self, of: &str, most: u64) -> Result<Vec<u8>, FileError> {
-        let length = self.length(of, most)?;
+    fn bytes(&mut self, of: &str, max: u64) -> Result<Vec<u8>, FileError> {
+        let length = self.length(of, max)?;
         self.take(length)
     }
 
-    /// Reads a length prefix, and checks that it is at most `most` and that the file has that many bytes left. `of`
+    /// Reads a length prefix, and checks that it is at most `max` and that the file has that many bytes left. `of`
     /// names the item in error messages.
-    fn length(&mut self, of: &str, most: u64) -> Result<u64, FileError> {
+    fn length(&mut self, of: &str, max: u64) -> Result<u64, FileError> {
         match self.number()? {
-            length if length > most => Err(self.damaged(format!("{of} has {length} bytes, allowed are {most}"))),
+            length if length > max => Err(self.damaged(format!("{of} has {length} bytes, allowed are {max}"))),
             length if length > self.size.saturating_sub(self.position) => Err(FileError::Truncated(self.size)),
             length => Ok(length),
         }

@@ -74,10 +74,10 @@ impl<R: Read> Reader<R> {
         self.frames.end()
     }
 
-    fn length(&mut self, of: &str, most: usize) -> Result<usize, FileError> {
+    fn length(&mut self, of: &str, max: usize) -> Result<usize, FileError> {
         let length = self.number()?;
-        let allowed = usize::try_from(length).ok().filter(|length| *length <= most);
-        allowed.ok_or_else(|| self.frames.damaged(format!("{of} has {length} bytes, allowed are {most}")))
+        let allowed = usize::try_from(length).ok().filter(|length| *length <= max);
+        allowed.ok_or_else(|| self.frames.damaged(format!("{of} has {length} bytes, allowed are {max}")))
     }
 
     fn number(&mut self) -> Result<u64, FileError> {

@@ -4,8 +4,8 @@
 use std::io::Read;
 
 use prost::Message;
-use proto::jobs::v1::audience::Recipients;
-use proto::jobs::v1::{Audience, Job, Progress, Retries};
+use proto::jobs::v1::destination::Recipients;
+use proto::jobs::v1::{Destination, Job, Progress, Retries};
 use proto::scheduler::v1::job_failure_policy::Policy;
 use proto::scheduler::v1::stored_job::Begin;
 use proto::scheduler::v1::{
@@ -44,15 +44,15 @@ impl Record {
 
     fn of(job: Job, content: &[u8], partition_id: u64) -> Option<Self> {
         let (spec, Progress { count, last, attempts, .. }) = job.spec.zip(job.progress)?;
-        let Audience { namespace, recipients } = spec.audience?;
+        let Destination { namespace, recipients } = spec.destination?;
         let name = match recipients? {
             Recipients::App(id) => format!("app||{namespace}||{id}||{}", spec.name),
             Recipients::ActorType(kind) => {
                 format!("actorreminder||{namespace}||{kind}||{}||{}", spec.actor_id, spec.name)
             }
         };
-        let policy = spec.retries.map_or(Policy::Drop(JobFailurePolicyDrop {}), |Retries { interval, most }| {
-            Policy::Constant(JobFailurePolicyConstant { interval, max_retries: most })
+        let policy = spec.retries.map_or(Policy::Drop(JobFailurePolicyDrop {}), |Retries { interval, max }| {
+            Policy::Constant(JobFailurePolicyConstant { interval, max_retries: max })
         });
         let WatchJobsResponse { data, metadata, .. } = WatchJobsResponse::decode(content).ok()?;
         let request = StoredRequest {

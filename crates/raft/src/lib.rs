@@ -82,7 +82,7 @@ mod types;
 
 use std::time::Duration;
 
-pub use self::core::{Fault, Health, LogLimits};
+pub use self::core::{Fault, LogLimits, StoreHealth};
 pub use async_runtime::random::seed_thread;
 pub use async_runtime::suspension::Suspension;
 pub use election::campaign::CampaignTask;

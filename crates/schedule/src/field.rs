@@ -14,8 +14,8 @@ pub enum FieldError {
     Slashes(String),
     #[error("beginning of range ({start}) below minimum ({least}): {text}")]
     BelowMinimum { start: u64, least: u64, text: String },
-    #[error("end of range ({end}) above maximum ({most}): {text}")]
-    AboveMaximum { end: u64, most: u64, text: String },
+    #[error("end of range ({end}) above maximum ({max}): {text}")]
+    AboveMaximum { end: u64, max: u64, text: String },
     #[error("beginning of range ({start}) beyond end of range ({end}): {text}")]
     Reversed { start: u64, end: u64, text: String },
     #[error("step of range should be a positive number: {0}")]
@@ -84,7 +84,7 @@ impl Field {
             return Err(FieldError::BelowMinimum { start, least: range.first, text: text() });
         }
         if end > range.last {
-            return Err(FieldError::AboveMaximum { end, most: range.last, text: text() });
+            return Err(FieldError::AboveMaximum { end, max: range.last, text: text() });
         }
         if start > end {
             return Err(FieldError::Reversed { start, end, text: text() });

@@ -21,8 +21,8 @@ pub(crate) fn load_runtime() -> Result<Runtime> {
 pub(crate) fn allow_files(wanted: usize) -> Result<()> {
     let wanted = u64::try_from(wanted)?;
     let mut limit = getrlimit(Resource::Nofile);
-    let most = limit.maximum.unwrap_or(u64::MAX);
-    ensure!(most >= wanted, "{most} files may be open (`ulimit -Hn`), but this load needs {wanted}");
+    let max = limit.maximum.unwrap_or(u64::MAX);
+    ensure!(max >= wanted, "{max} files may be open (`ulimit -Hn`), but this load needs {wanted}");
     if limit.current.is_some_and(|current| current < wanted) {
         limit.current = Some(wanted);
         setrlimit(Resource::Nofile, limit).with_context(|| format!("allow {wanted} open files"))?;

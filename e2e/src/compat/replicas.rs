@@ -74,13 +74,13 @@ pub fn fault_of_replacing(app: &str) -> Fault {
     }
 }
 
-/// Replaces up to `most` pods of each service, one after the other.
-pub async fn replace_in_each_service(access: &Access, traffic: &mut Traffic, most: usize) -> Result<()> {
+/// Replaces up to `max` pods of each service, one after the other.
+pub async fn replace_in_each_service(access: &Access, traffic: &mut Traffic, max: usize) -> Result<()> {
     for service in cluster::control_plane::SERVICES {
         let fault = fault_of_replacing(service.app);
         let pods = access.pod_names(NAMESPACE, service.app).await?;
         ensure!(!pods.is_empty(), "{} has no pod", service.name);
-        for pod in pods.iter().take(most) {
+        for pod in pods.iter().take(max) {
             traffic.cause(fault, &format!("{pod} is deleted"), replace(access, service.app, pod)).await?;
         }
         traffic.recovers().await?;

@@ -303,7 +303,7 @@ async fn forged_reviews_cause_few_lookups_and_do_not_use_up_those_of_real_pods()
 /// The server cannot close a connection whose review waits, and refuses the API server if it has only such ones.
 #[tokio::test(start_paused = true)]
 async fn waiting_reviews_hold_few_connections_and_bytes() {
-    for (filler, clients, most) in [(0, 400, 16 + 256), (500 << 10, 30, 16 + 8)] {
+    for (filler, clients, max) in [(0, 400, 16 + 256), (500 << 10, 30, 16 + 8)] {
         let rig = Rig::new();
         rig.server.fail(|_| Some(Fault::Silence));
         let mut request = real();
@@ -314,6 +314,6 @@ async fn waiting_reviews_hold_few_connections_and_bytes() {
             !begun.elapsed().is_zero()
         };
         let waited = futures::future::join_all((0..clients).map(|_| waits())).await;
-        assert_eq!(waited.into_iter().filter(|waited| *waited).count(), most);
+        assert_eq!(waited.into_iter().filter(|waited| *waited).count(), max);
     }
 }

@@ -25,7 +25,7 @@ async fn a_review_is_answered_under_the_name_the_api_server_uses() {
 }
 
 #[tokio::test]
-async fn shutdown_finishes_requests_under_way_and_refuses_new_connections() {
+async fn shutdown_finishes_requests_in_flight_and_refuses_new_connections() {
     let mut server = start().await;
     let mut busy = server.connect().await;
     let mut idle = server.connect().await;

@@ -154,7 +154,7 @@ impl History {
     }
 
     /// Whether any replacement is not ready yet, but is still within [`PATIENCE`].
-    pub fn is_under_way(&self, now: Uptime) -> bool {
+    pub fn is_in_progress(&self, now: Uptime) -> bool {
         self.unreplaced().any(|eviction| now < eviction.at + PATIENCE)
     }
 

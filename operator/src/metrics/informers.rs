@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use informer::{Counts, Health, Informer};
+use informer::{Counts, Informer, WatchHealth};
 use parking_lot::Mutex;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
@@ -21,7 +21,7 @@ pub struct Informers(Arc<Mutex<BTreeMap<&'static str, KindInformers>>>);
 #[derive(Debug, Default)]
 struct KindInformers {
     counts: Arc<Counts>,
-    healths: Vec<watch::Receiver<Health>>,
+    healths: Vec<watch::Receiver<WatchHealth>>,
 }
 
 type Count = fn(&Counts) -> u64;
@@ -59,7 +59,7 @@ impl Informers {
 }
 
 /// Whether the informer that sends on this channel still exists.
-fn is_running(health: &watch::Receiver<Health>) -> bool {
+fn is_running(health: &watch::Receiver<WatchHealth>) -> bool {
     health.has_changed().is_ok()
 }
 

@@ -180,7 +180,8 @@ impl Conditions {
                 self.failed(&namespace, &name, &error);
             }
         }
-        if self.writes.len() >= AT_ONCE || !self.queue.has_due(self.store.now()) || self.rollout.is_under_way().await {
+        if self.writes.len() >= AT_ONCE || !self.queue.has_due(self.store.now()) || self.rollout.is_in_progress().await
+        {
             return false;
         }
         if let Some((namespace, next)) = self.queue.next(self.store.now())

@@ -105,10 +105,10 @@ impl Watchdog {
         self.gate.cluster.injector().await?.ok_or(PassError::NoInjector)?;
         let (mut pass, candidates) = (Pass::default(), self.candidates().await?);
         self.reporter.forget_others(&candidates);
-        for candidate in watchdog::in_turn(candidates) {
+        for candidate in watchdog::interleaved(candidates) {
             self.process(&candidate, &mut pass).await?;
         }
-        pass.is_blocked |= self.gate.is_under_way().await;
+        pass.is_blocked |= self.gate.is_in_progress().await;
         self.gate.report_overdue(&[Purpose::Watchdog], &self.reporter.events, EVENT_REASON).await;
         Ok(pass)
     }

@@ -101,7 +101,7 @@ async fn incomplete_messages_on_all_streams_of_a_pod_use_little_memory() {
     }
     assert!(held.len() > 10, "{} connections: {}", held.len(), placement.running.log());
     honest().await.expect("a stream").expect("lock").await;
-    let most = placement.running.most_memory_mib();
-    println!("{most} MiB with {} connections of {} streams", held.len(), held[0].streams.len());
-    assert!(most < MEMORY_MIB, "{most} MiB");
+    let max = placement.running.most_memory_mib();
+    println!("{max} MiB with {} connections of {} streams", held.len(), held[0].streams.len());
+    assert!(max < MEMORY_MIB, "{max} MiB");
 }

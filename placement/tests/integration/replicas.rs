@@ -113,12 +113,8 @@ async fn a_replica_that_is_cut_off_ends_its_streams_within_three_seconds_of_its_
     cluster.kill((leader + 2) % 3).await;
     let since = tokio::time::Instant::now();
     assert_eq!(host.next().await.expect_err("the stream ends").message(), "lost leadership");
-    let most = REPLICA_LEASE + Duration::from_secs(3);
-    assert!(
-        since.elapsed() > REPLICA_LEASE && since.elapsed() < most + Duration::from_secs(1),
-        "{:?}",
-        since.elapsed()
-    );
+    let max = REPLICA_LEASE + Duration::from_secs(3);
+    assert!(since.elapsed() > REPLICA_LEASE && since.elapsed() < max + Duration::from_secs(1), "{:?}", since.elapsed());
     let port = cluster.server(cut_off).placement.address.port();
     let refused = Stream::open(port, says::v117("h", &["a"])).await.err().expect("a refusal");
     let text = format!("node id={} is not a leader. Only the leader can serve requests", cluster.id(cut_off));

@@ -7,8 +7,8 @@ pub fn roll(seed: u64, key: &[u64]) -> u64 {
     key.iter().fold(mix(seed), |state, part| mix(state ^ part.wrapping_mul(0x9e37_79b9_7f4a_7c15)))
 }
 
-pub fn between(draw: u64, least: Duration, most: Duration) -> Duration {
-    let span = u64::try_from(most.saturating_sub(least).as_micros()).unwrap_or(u64::MAX).max(1);
+pub fn between(draw: u64, least: Duration, max: Duration) -> Duration {
+    let span = u64::try_from(max.saturating_sub(least).as_micros()).unwrap_or(u64::MAX).max(1);
     least + Duration::from_micros(draw % span)
 }
 

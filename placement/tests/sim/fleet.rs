@@ -4,18 +4,18 @@
 use raft::Members;
 
 /// Largest size of the cluster.
-pub const MOST: usize = 5;
+pub const MAX_REPLICAS: usize = 5;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fleet {
     pub size: usize,
     /// Ports of the replicas. A replica that moves gets another port.
-    ports: [u32; MOST],
+    ports: [u32; MAX_REPLICAS],
 }
 
 impl Fleet {
     pub fn of(size: usize) -> Self {
-        Self { size, ports: [1; MOST] }
+        Self { size, ports: [1; MAX_REPLICAS] }
     }
 
     pub fn move_away(&mut self, index: usize) {
@@ -39,5 +39,5 @@ pub fn id(index: usize) -> String {
 /// Index of the replica that has or had this address.
 pub fn index(address: &str) -> usize {
     let name = address.split(':').next();
-    (0..MOST).find(|index| name == Some(&id(*index))).expect("a replica's address")
+    (0..MAX_REPLICAS).find(|index| name == Some(&id(*index))).expect("a replica's address")
 }

@@ -6,7 +6,7 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use testkit::disk::Harm;
 
-use super::fleet::MOST;
+use super::fleet::MAX_REPLICAS;
 use super::world::Happening;
 use super::{CHAOS, Chaos, REPLICAS};
 use crate::ms;
@@ -19,14 +19,14 @@ pub struct Plan {
     /// Replicas at the start.
     pub first: usize,
     /// Most replicas.
-    most: usize,
+    max: usize,
     pub steps: Vec<(Duration, Happening)>,
 }
 
 impl Plan {
     pub fn draw(seed: u64, chaos: Chaos, sidecars: usize) -> Self {
         let rng = StdRng::seed_from_u64(seed);
-        let mut plan = Self { rng, first: REPLICAS, most: REPLICAS, steps: Vec::new() };
+        let mut plan = Self { rng, first: REPLICAS, max: REPLICAS, steps: Vec::new() };
         match chaos {
             Chaos::Everything => plan.everything(sidecars),
             Chaos::Sidecars => plan.sidecars(sidecars),
@@ -117,11 +117,11 @@ impl Plan {
 
     /// Grows from three replicas to five and shrinks again. Removed replicas may return with their logs.
     fn grow_and_shrink(&mut self) {
-        self.most = MOST;
-        self.change(CALM..9000, Happening::Resize(MOST));
+        self.max = MAX_REPLICAS;
+        self.change(CALM..9000, Happening::Resize(MAX_REPLICAS));
         self.change(10_000..18_000, Happening::Resize(REPLICAS));
         if self.rng.random_bool(0.3) {
-            self.change(18_000..24_000, Happening::Resize(MOST));
+            self.change(18_000..24_000, Happening::Resize(MAX_REPLICAS));
         }
     }
 
@@ -139,7 +139,7 @@ impl Plan {
     /// A change by the operator, during which a replica may crash.
     fn change(&mut self, when: std::ops::Range<u64>, what: Happening) -> Duration {
         let (at, after) = (ms(self.rng.random_range(when)), ms(self.rng.random_range(0..3000)));
-        let (who, length) = (self.rng.random_range(0..self.most), ms(self.rng.random_range(100..3000)));
+        let (who, length) = (self.rng.random_range(0..self.max), ms(self.rng.random_range(100..3000)));
         self.steps.push((at, what));
         self.restart(who, Happening::ReplicaCrash(who), (at + after, length));
         at
@@ -213,9 +213,9 @@ impl Plan {
 
     fn harm_replica(&mut self) {
         let (at, length) = self.span(100..9000);
-        let who = self.rng.random_range(0..self.most);
-        let next = (who + 1) % self.most;
-        let away = (0..self.most).filter(|other| *other != who).map(|other| (who, other));
+        let who = self.rng.random_range(0..self.max);
+        let next = (who + 1) % self.max;
+        let away = (0..self.max).filter(|other| *other != who).map(|other| (who, other));
         let back = away.clone().map(|(from, to)| (to, from));
         match self.rng.random_range(0..16) {
             0 | 1 => self.cut(&away.chain(back).collect::<Vec<_>>(), (at, length)),
@@ -223,8 +223,8 @@ impl Plan {
             3 => self.cut(&away.collect::<Vec<_>>(), (at, length)),
             4 => self.restart(who, Happening::ReplicaLeave(who), (at, length)),
             // With five replicas, two may leave before the lost one is a member again.
-            5 if self.most == REPLICAS => self.restart(who, Happening::DiskLost(who), (at, length)),
-            6 => (0..self.most).for_each(|who| self.restart(who, Happening::ReplicaCrash(who), (at, length))),
+            5 if self.max == REPLICAS => self.restart(who, Happening::DiskLost(who), (at, length)),
+            6 => (0..self.max).for_each(|who| self.restart(who, Happening::ReplicaCrash(who), (at, length))),
             7 => self.steps.push((at, Happening::Leap(who, length))),
             8 | 9 => {
                 self.steps.push((at, Happening::Suspend(who)));

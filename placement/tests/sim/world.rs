@@ -25,7 +25,7 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::Instant;
 
 use super::chance::{between, roll};
-use super::fleet::{Fleet, MOST};
+use super::fleet::{Fleet, MAX_REPLICAS};
 use super::patience::LONGEST_DRAIN;
 use super::plan::Plan;
 use super::replica::Process;
@@ -232,7 +232,7 @@ pub struct Cluster {
 /// Breaks the reference cycle between replicas and network.
 impl Drop for Cluster {
     fn drop(&mut self) {
-        (0..MOST).for_each(|index| self.network.down(index));
+        (0..MAX_REPLICAS).for_each(|index| self.network.down(index));
     }
 }
 
@@ -249,10 +249,10 @@ impl Cluster {
             queued: 0,
             due: Duration::ZERO,
             pods: Vec::new(),
-            replicas: (0..MOST).map(|_| None).collect(),
+            replicas: (0..MAX_REPLICAS).map(|_| None).collect(),
             fleet: Fleet::of(REPLICAS),
             rolled: Duration::ZERO,
-            disks: (0..MOST).map(|_| Disk::default()).collect(),
+            disks: (0..MAX_REPLICAS).map(|_| Disk::default()).collect(),
             lives: 0,
             network: Network::new(seed, fault, start),
             suspended_at: BTreeMap::new(),

@@ -16,7 +16,7 @@ use tokio::sync::Notify;
 /// Maximum number of placement addresses that are taken from one stream. Clients choose them, so they need a limit.
 const MAX_OF_STREAM: usize = 8;
 /// Maximum number of placement addresses that are probed in total.
-const MOST: usize = 32;
+const MAX_PROBED: usize = 32;
 /// Maximum length of an address in bytes: the longest DNS name, plus a port.
 const LONGEST_ADDRESS: usize = 260;
 
@@ -116,7 +116,7 @@ impl Sidecars {
     /// Returns whether any sidecar may need this scheduler to place its actors, and the placement addresses to probe.
     pub(super) fn read(&self) -> (bool, Vec<String>) {
         let known = self.0.known.lock();
-        (!known.capable.is_empty() || self.0.has_ring_port, known.addresses.keys().take(MOST).cloned().collect())
+        (!known.capable.is_empty() || self.0.has_ring_port, known.addresses.keys().take(MAX_PROBED).cloned().collect())
     }
 
     /// Whether this peer is a sidecar that has said that it knows `ReportActorTypes`.

@@ -16,7 +16,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::spawn_blocking;
 
 use super::client::Connection;
-use super::destination::{self, Draft};
+use super::folder::{self, Draft};
 use super::{file, offline};
 use crate::repair::Repair;
 use crate::replica::clock;
@@ -158,14 +158,14 @@ impl Backup {
 
     async fn to_folder(&self) -> Result<(), BoxError> {
         let folder = &self.path;
-        destination::remove_abandoned_drafts(folder).map_err(about(folder))?;
-        let path = destination::dated(folder, clock::now());
+        folder::remove_abandoned_drafts(folder).map_err(about(folder))?;
+        let path = folder::dated(folder, clock::now());
         self.to_file(&path).await?;
         if let Some(keep) = self.keep {
-            destination::remove_oldest(&path, keep).map_err(about(folder))?;
+            folder::remove_oldest(&path, keep).map_err(about(folder))?;
         }
         // List the backups here, because the container image has no other program that could.
-        for kept in destination::all_dated(folder).map_err(about(folder))? {
+        for kept in folder::all_dated(folder).map_err(about(folder))? {
             eprintln!("kept: {}, {} bytes", kept.display(), kept.metadata().map_err(about(&kept))?.len());
         }
         Ok(())
@@ -212,7 +212,7 @@ impl Restore {
         }
         let mut path = self.path.clone();
         if path.is_dir() {
-            let newest = destination::all_dated(&path).map_err(about(&path))?.pop();
+            let newest = folder::all_dated(&path).map_err(about(&path))?.pop();
             path = newest.ok_or("it has no dated backup").map_err(about(&path))?;
             eprintln!("the newest backup is {}", path.display());
         }

@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use jiff::Timestamp;
 
-use super::{Audience, Counter, Existing, Job, JobRecord, Recipients, Request, Spec, Target, Version};
+use super::{Counter, Destination, Existing, Job, JobRecord, Recipients, Request, Spec, Target, Version};
 
 /// A job that is due at once. Its content has `size` bytes.
 pub fn spec(size: usize) -> Spec {
-    let audience = Audience { namespace: "ns".into(), recipients: Recipients::App("app".into()) };
-    let target = Target { audience, actor_id: "".into() };
+    let destination = Destination { namespace: "ns".into(), recipients: Recipients::App("app".into()) };
+    let target = Target { destination, actor_id: "".into() };
     let request = Request { due_time: Some("0s".into()), ..Request::default() };
     let plan = request.plan(Timestamp::UNIX_EPOCH).expect("a valid job");
     let key = target.key("job").expect("a valid name");

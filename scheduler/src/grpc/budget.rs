@@ -235,9 +235,9 @@ impl MeteredBody {
 }
 
 /// Refuses a message that is too large for a job as soon as its header has arrived.
-fn check_size(first: Option<&Bytes>, most: usize) -> Result<(), Refusal> {
+fn check_size(first: Option<&Bytes>, max: usize) -> Result<(), Refusal> {
     let size = first.and_then(|bytes| announced_length(bytes)).unwrap_or(0);
-    if size > most + BESIDES_CONTENT { Err(Refusal::TooLarge { size, most }) } else { Ok(()) }
+    if size > max + BESIDES_CONTENT { Err(Refusal::TooLarge { size, max }) } else { Ok(()) }
 }
 
 impl hyper::body::Body for MeteredBody {

@@ -23,7 +23,7 @@ use crate::core::RequestId;
 /// Size limit of a request on the stream in bytes. A larger one would delay those behind it.
 const MAX_SIZE: usize = 16 << 10;
 /// Maximum number of requests that a follower has in flight on the stream. As many again may wait in its queue.
-const MAX_UNDER_WAY: usize = 1024;
+const MAX_IN_FLIGHT: usize = 1024;
 
 struct Waiting {
     job: ForwardedJob,
@@ -42,7 +42,7 @@ pub struct JobStream {
 impl JobStream {
     /// Opens a stream to the leader, which has this address.
     pub fn open(address: String, leader: Channel) -> Self {
-        let (queue, waiting) = mpsc::channel(MAX_UNDER_WAY);
+        let (queue, waiting) = mpsc::channel(MAX_IN_FLIGHT);
         let mut carrier = JoinSet::new();
         carrier.spawn(async move {
             if let Err(error) = carry(leader, waiting).await {
@@ -85,10 +85,10 @@ async fn carry(leader: Channel, mut queue: mpsc::Receiver<Waiting>) -> Result<()
     let (mut answers, mut callers) = (opened.into_inner(), HashMap::new());
     loop {
         tokio::select! {
-            Some(first) = queue.recv(), if callers.len() < MAX_UNDER_WAY => {
+            Some(first) = queue.recv(), if callers.len() < MAX_IN_FLIGHT => {
                 // Let all other ready tasks run first, so that the requests that they queue go out in the same packet.
                 tokio::task::yield_now().await;
-                let room = MAX_UNDER_WAY - callers.len() - 1;
+                let room = MAX_IN_FLIGHT - callers.len() - 1;
                 let others = iter::from_fn(|| queue.try_recv().ok()).take(room);
                 for Waiting { job, caller } in iter::once(first).chain(others) {
                     callers.insert(job.id, caller);
@@ -143,7 +143,7 @@ where
             Ok::<_, Status>(ForwardedAnswer { id, code: status.code().into(), message: status.message().to_owned() })
         }
     };
-    Box::pin(jobs.map_ok(answer).try_buffer_unordered(MAX_UNDER_WAY))
+    Box::pin(jobs.map_ok(answer).try_buffer_unordered(MAX_IN_FLIGHT))
 }
 
 #[cfg(test)]

@@ -191,7 +191,7 @@ impl Scheduler for SidecarService {
         let namespace = self.authorize_job(&request, request.get_ref().metadata.as_ref())?;
         if let Some(reservation) = Reservation::of(&request) {
             let target = wire::target(request.get_ref().metadata.as_ref())?;
-            reservation.reserve_for_list(self.leader.jobs().size_of(&target.audience)).await?;
+            reservation.reserve_for_list(self.leader.jobs().size_of(&target.destination)).await?;
         }
         let local = |jobs, request| async move { LeaderService(jobs).list_jobs(request).await };
         self.leader.call(path!("ListJobs"), &namespace, request.into_inner(), local).await
@@ -238,8 +238,11 @@ impl Scheduler for SidecarService {
         }
         if let Some(memory) = Reservation::of(&request) {
             memory.reserve(STREAM_SIZE + initial.encoded_len())?;
-            watch.audiences.iter().try_for_each(|audience| memory.reserve_name(audience))?;
-            watch.limits.iter().try_for_each(|limit| memory.reserve_name((&limit.audience, &limit.concurrency_key)))?;
+            watch.destinations.iter().try_for_each(|destination| memory.reserve_name(destination))?;
+            watch
+                .limits
+                .iter()
+                .try_for_each(|limit| memory.reserve_name((&limit.destination, &limit.concurrency_key)))?;
         }
         let (outbox, deliveries) = outbox();
         let budget = Reservation::of(&request).map(Reservation::budget);

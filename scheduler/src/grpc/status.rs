@@ -46,21 +46,21 @@ pub enum Refusal {
     NoInitial,
     #[error("duplicate target type specified: {0}")]
     DuplicateType(String),
-    #[error("a stream may name at most {most} actor types and concurrency limits")]
-    TooManyNamed { most: usize },
+    #[error("a stream may name at most {max} actor types and concurrency limits")]
+    TooManyNamed { max: usize },
     #[error(transparent)]
     NoRoom(#[from] NoRoom),
     /// The requests of a namespace take too much memory, or come faster than they are written.
     #[error("too much is under way for this namespace")]
     Busy,
-    #[error("a job of {size} bytes is above the limit of {most}: raise dapr_scheduler.maxJobSize (--max-job-size)")]
-    TooLarge { size: usize, most: usize },
+    #[error("a job of {size} bytes is above the limit of {max}: raise dapr_scheduler.maxJobSize (--max-job-size)")]
+    TooLarge { size: usize, max: usize },
     /// The records of a request do not fit into one log entry. That happens with a large job while the store is in
     /// format 1, or with very many jobs in one request.
-    #[error("a request of {size} bytes is above the limit of {most}: if an upgrade is under way, try again after it")]
-    LongEntry { size: usize, most: usize },
-    #[error("the list would have more than {most} bytes: ask for fewer jobs, or take a backup")]
-    LongList { most: usize },
+    #[error("a request of {size} bytes is above the limit of {max}: if an upgrade is under way, try again after it")]
+    LongEntry { size: usize, max: usize },
+    #[error("the list would have more than {max} bytes: ask for fewer jobs, or take a backup")]
+    LongList { max: usize },
     #[error(transparent)]
     Disk(#[from] DiskError),
     #[error("this replica is behind the leader")]

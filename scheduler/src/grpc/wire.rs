@@ -13,7 +13,7 @@ use proto::scheduler::v1::{
 };
 
 use crate::core::{
-    Audience, FailurePolicy, InvalidJob, Job, Limit, MAX_KEY_LENGTH, MAX_TEXT_LENGTH, Recipients, Request, Spec,
+    Destination, FailurePolicy, InvalidJob, Job, Limit, MAX_KEY_LENGTH, MAX_TEXT_LENGTH, Recipients, Request, Spec,
     Target, Watch,
 };
 use crate::grpc::status::Refusal;
@@ -32,8 +32,8 @@ pub fn target(metadata: Option<&JobMetadata>) -> Result<Target, Refusal> {
         job_target_metadata::Type::Job(_) => (Recipients::App(metadata.app_id.as_str().into()), ""),
         job_target_metadata::Type::Actor(actor) => (Recipients::ActorType(actor.r#type.as_str().into()), &*actor.id),
     };
-    let audience = Audience { namespace: metadata.namespace.as_str().into(), recipients };
-    Ok(Target { audience, actor_id: actor_id.into() })
+    let destination = Destination { namespace: metadata.namespace.as_str().into(), recipients };
+    Ok(Target { destination, actor_id: actor_id.into() })
 }
 
 /// The actor type of a reminder; `None` for a job of an app.
@@ -172,13 +172,13 @@ pub fn watch(initial: &WatchJobsRequestInitial) -> Result<Watch, Refusal> {
         }
     }
     if initial.actor_types.len() > MAX_NAMED || initial.concurrency_limits.len() > MAX_NAMED {
-        return Err(Refusal::TooManyNamed { most: MAX_NAMED });
+        return Err(Refusal::TooManyNamed { max: MAX_NAMED });
     }
     let accepts = |kind: JobTargetType| accepted.is_empty() || accepted.contains(&i32::from(kind));
-    let audience = |recipients| Audience { namespace: initial.namespace.as_str().into(), recipients };
-    let app = accepts(JobTargetType::Job).then(|| audience(Recipients::App(initial.app_id.as_str().into())));
+    let destination = |recipients| Destination { namespace: initial.namespace.as_str().into(), recipients };
+    let app = accepts(JobTargetType::Job).then(|| destination(Recipients::App(initial.app_id.as_str().into())));
     let types = initial.actor_types.iter().filter(|_| accepts(JobTargetType::ActorReminder));
-    let actors = types.map(|name| audience(Recipients::ActorType(name.as_str().into())));
+    let actors = types.map(|name| destination(Recipients::ActorType(name.as_str().into())));
     let limit = |limit: &ConcurrencyLimit| {
         let Some(concurrency_limit::Target::Actor(actor)) = &limit.target else { return None };
         // Ignore limits with overlong names. No job could match them, and the names become metric labels.
@@ -186,13 +186,13 @@ pub fn watch(initial: &WatchJobsRequestInitial) -> Result<Watch, Refusal> {
             return None;
         }
         Some(Limit {
-            audience: audience(Recipients::ActorType(actor.r#type.as_str().into())),
+            destination: destination(Recipients::ActorType(actor.r#type.as_str().into())),
             concurrency_key: limit.name.as_deref().filter(|name| !name.is_empty()).map(Into::into),
-            most: u32::try_from(limit.max_concurrent).ok().filter(|most| *most > 0)?,
+            max: u32::try_from(limit.max_concurrent).ok().filter(|max| *max > 0)?,
         })
     };
     Ok(Watch {
-        audiences: app.into_iter().chain(actors).collect(),
+        destinations: app.into_iter().chain(actors).collect(),
         limits: initial.concurrency_limits.iter().filter_map(limit).collect(),
         actor_address: initial
             .actor_address
@@ -310,14 +310,14 @@ mod tests {
         };
         assert!(watch(&initial(MAX_NAMED, MAX_NAMED)).is_ok());
         for refused in [initial(MAX_NAMED + 1, 0), initial(0, MAX_NAMED + 1)] {
-            assert_eq!(watch(&refused), Err(Refusal::TooManyNamed { most: MAX_NAMED }));
+            assert_eq!(watch(&refused), Err(Refusal::TooManyNamed { max: MAX_NAMED }));
         }
     }
 
     #[test]
     fn a_stream_gets_the_jobs_that_its_sidecar_accepts() {
-        let limit = |most, name: Option<&str>| ConcurrencyLimit {
-            max_concurrent: most,
+        let limit = |max, name: Option<&str>| ConcurrencyLimit {
+            max_concurrent: max,
             name: name.map(Into::into),
             target: Some(concurrency_limit::Target::Actor(ConcurrencyLimitActor { r#type: "t".into() })),
         };
@@ -331,11 +331,11 @@ mod tests {
         initial.concurrency_limits.push(limit(4, Some(&"n".repeat(MAX_TEXT_LENGTH + 1))));
         let taken = |initial: &WatchJobsRequestInitial| {
             let watch = watch(initial).expect("it is accepted");
-            watch.audiences.iter().map(Audience::prefix).collect::<Vec<_>>()
+            watch.destinations.iter().map(Destination::prefix).collect::<Vec<_>>()
         };
         assert_eq!(taken(&initial), ["app||ns||a||", "actorreminder||ns||t||", "actorreminder||ns||u||"]);
         let limits = watch(&initial).expect("it is accepted").limits;
-        let limits: Vec<_> = limits.iter().map(|limit| (limit.most, limit.concurrency_key.as_deref())).collect();
+        let limits: Vec<_> = limits.iter().map(|limit| (limit.max, limit.concurrency_key.as_deref())).collect();
         assert_eq!(limits, [(2, None), (3, Some("n"))]);
         initial.accept_job_types = vec![JobTargetType::Job.into()];
         assert_eq!(taken(&initial), ["app||ns||a||"]);

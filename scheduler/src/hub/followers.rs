@@ -37,7 +37,7 @@ struct Follower {
     last_message: Instant,
     /// Deliveries in flight that the follower has sent ahead of the stream that they belong to. Its next `Opened`
     /// message claims them.
-    under_way: Vec<Arc<Job>>,
+    in_flight: Vec<Arc<Job>>,
 }
 
 pub struct Followers {
@@ -72,7 +72,7 @@ impl Followers {
             queue: Some(queue),
             is_congested: false,
             last_message: Instant::now(),
-            under_way: Vec::new(),
+            in_flight: Vec::new(),
         };
         self.connected.insert(replica, follower);
     }
@@ -126,15 +126,15 @@ impl Followers {
     }
 
     /// Buffers deliveries in flight that a follower has sent ahead of the report of their stream.
-    pub fn add_under_way(&mut self, replica: u64, jobs: Vec<Arc<Job>>) {
+    pub fn add_in_flight(&mut self, replica: u64, jobs: Vec<Arc<Job>>) {
         if let Some(follower) = self.connected.get_mut(&replica) {
-            follower.under_way.extend(jobs);
+            follower.in_flight.extend(jobs);
         }
     }
 
-    /// Takes the deliveries that `add_under_way` has buffered, when the report of their stream arrives.
-    pub fn take_under_way(&mut self, replica: u64) -> Vec<Arc<Job>> {
-        self.connected.get_mut(&replica).map(|follower| mem::take(&mut follower.under_way)).unwrap_or_default()
+    /// Takes the deliveries that `add_in_flight` has buffered, when the report of their stream arrives.
+    pub fn take_in_flight(&mut self, replica: u64) -> Vec<Arc<Job>> {
+        self.connected.get_mut(&replica).map(|follower| mem::take(&mut follower.in_flight)).unwrap_or_default()
     }
 
     pub fn set_offer(&mut self, replica: u64, offer: Offer) {

@@ -15,7 +15,7 @@ use tonic::codegen::BoxStream;
 
 use super::follower_queue::FollowerQueue;
 use crate::core::{
-    Audience, GivenUp, GivenUpTick, HostList, JobRecord, Outcome, SIDECARS_REPEAT, Spec, StreamId, Watch,
+    Destination, GivenUp, GivenUpTick, HostList, JobRecord, Outcome, SIDECARS_REPEAT, Spec, StreamId, Watch,
 };
 use crate::grpc::status::Refusal;
 use crate::hub::outbox::Outbox;
@@ -54,8 +54,8 @@ pub struct Write {
 pub enum Input {
     /// Asks which of these apps and actor types have no stream; see [`HubHandle::unserved`].
     Unserved {
-        audiences: Vec<Audience>,
-        reply: oneshot::Sender<Option<Vec<Audience>>>,
+        destinations: Vec<Destination>,
+        reply: oneshot::Sender<Option<Vec<Destination>>>,
     },
     Write(Write),
     /// `dapr scheduler import` has stored something; see [`Event::Importing`](crate::core::Event::Importing).
@@ -152,7 +152,7 @@ impl HubHandle {
     pub async fn write(&self, records: &[JobRecord]) -> Result<Vec<ApplyResult>, Refusal> {
         let write = Write::new(records);
         if write.records.len() > MAX_WRITE {
-            return Err(Refusal::LongEntry { size: write.records.len(), most: MAX_WRITE });
+            return Err(Refusal::LongEntry { size: write.records.len(), max: MAX_WRITE });
         }
         let (reply, written) = oneshot::channel();
         self.send(Input::Write(Write { reply: Some(reply), ..write })).await;
@@ -176,11 +176,11 @@ impl HubHandle {
         self.relisted.lock().is_some_and(|at| at.elapsed() < SIDECARS_REPEAT)
     }
 
-    /// Filters `audiences` down to the apps and actor types that have no stream on any replica. Returns `None` unless
-    /// this replica leads and knows all streams.
-    pub async fn unserved(&self, audiences: Vec<Audience>) -> Option<Vec<Audience>> {
+    /// Filters `destinations` down to the apps and actor types that have no stream on any replica. Returns `None`
+    /// unless this replica leads and knows all streams.
+    pub async fn unserved(&self, destinations: Vec<Destination>) -> Option<Vec<Destination>> {
         let (reply, unserved) = oneshot::channel();
-        self.send(Input::Unserved { audiences, reply }).await;
+        self.send(Input::Unserved { destinations, reply }).await;
         unserved.await.ok().flatten()
     }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use proto::jobs::v1::to_follower::LeaderMessage;
 use proto::jobs::v1::to_leader::FollowerMessage;
-use proto::jobs::v1::{Answered, Hello, Report, Stalled, UnderWay};
+use proto::jobs::v1::{Answered, Hello, InFlight, Report, Stalled};
 use raft::Leadership;
 use runtime::log_limiter::cut;
 
@@ -72,7 +72,7 @@ impl Hub {
     /// Passes an event to the dispatcher, and carries out the resulting commands. Does nothing on a follower, and steps
     /// down if the leader's lease has expired.
     pub(super) fn step(&mut self, mut event: Event) {
-        if matches!(&event, Event::Opened { under_way, .. } if !under_way.is_empty()) {
+        if matches!(&event, Event::Opened { in_flight, .. } if !in_flight.is_empty()) {
             let jobs = self.parts.replica.machine.with(|state| state.jobs().view());
             event = event.compared_with(&jobs);
         }
@@ -127,16 +127,16 @@ impl Hub {
         let jobs = self.parts.replica.machine.with(|state| state.jobs().view());
         // The dispatcher may not know yet that the job was replaced or deleted.
         let Some(stored) = jobs.get(&job.spec.key).filter(|stored| stored.trigger() == job.trigger()) else { return };
-        let audience = &job.spec.target.audience;
-        let app_id = match &audience.recipients {
+        let destination = &job.spec.target.destination;
+        let app_id = match &destination.recipients {
             Recipients::App(id) => id.to_string(),
             Recipients::ActorType(_) => {
                 wire::metadata(&wire::content(&stored.spec).metadata).unwrap_or_default().app_id
             }
         };
         let tick = GivenUpTick::new(job, cut(&app_id).into(), was_last, self.parts.replica.clock.read().clock);
-        self.parts.metrics.gave_up(Kind::of_audience(audience));
-        if let Some(left_out) = self.leader.as_ref().and_then(|leader| leader.log.next(audience.namespace.clone())) {
+        self.parts.metrics.gave_up(Kind::of_destination(destination));
+        if let Some(left_out) = self.leader.as_ref().and_then(|leader| leader.log.next(destination.namespace.clone())) {
             let GivenUpTick { key, attempts, .. } = &tick;
             tracing::warn!(%key, attempts, was_last, left_out, "job is given up: its last attempt has failed");
         }
@@ -281,15 +281,15 @@ impl Hub {
     fn read_event(&mut self, replica: u64, message: FollowerMessage) -> Result<Event, Unreadable> {
         let stream = |number| StreamId { replica, number };
         Ok(match message {
-            FollowerMessage::UnderWay(UnderWay { jobs }) => {
+            FollowerMessage::InFlight(InFlight { jobs }) => {
                 let jobs = jobs.into_iter().map(|job| codec::read_job(job).map(Arc::new)).collect::<Result<_, _>>()?;
-                self.followers.add_under_way(replica, jobs);
+                self.followers.add_in_flight(replica, jobs);
                 Event::Tick
             }
             FollowerMessage::Opened(opened) => {
                 let (stream, is_paused) = (stream(opened.stream), opened.paused);
                 let watch = messages::read_watch(opened)?;
-                Event::opened(stream, watch, is_paused, self.followers.take_under_way(replica))
+                Event::opened(stream, watch, is_paused, self.followers.take_in_flight(replica))
             }
             FollowerMessage::Answered(Answered { trigger, success }) => {
                 let outcome = if success { Outcome::Success } else { Outcome::Failed };

@@ -8,7 +8,7 @@ use proto::jobs::v1::report::Room as WireRoom;
 use proto::jobs::v1::to_follower::LeaderMessage;
 use proto::jobs::v1::to_leader::FollowerMessage;
 use proto::jobs::v1::{
-    Answered, Delivery, Hosts, Limit as WireLimit, Offer as WireOffer, Opened, Report, Stalled, UnderWay,
+    Answered, Delivery, Hosts, InFlight, Limit as WireLimit, Offer as WireOffer, Opened, Report, Stalled,
 };
 
 use crate::core::{
@@ -91,12 +91,12 @@ pub fn read_offer(offer: Option<WireOffer>) -> Offer {
 /// a stream yield none.
 pub fn reports(event: &Event) -> Vec<FollowerMessage> {
     match event {
-        Event::Opened { stream, watch, is_paused, under_way, .. } => {
+        Event::Opened { stream, watch, is_paused, in_flight, .. } => {
             // The jobs are sent without content, which the leader has in its own store.
             let brief = |job: &Arc<Job>| codec::write_job(&job.emptied());
-            let parts = under_way.chunks(MAX_AT_ONCE);
+            let parts = in_flight.chunks(MAX_AT_ONCE);
             let parts =
-                parts.map(|jobs| FollowerMessage::UnderWay(UnderWay { jobs: jobs.iter().map(brief).collect() }));
+                parts.map(|jobs| FollowerMessage::InFlight(InFlight { jobs: jobs.iter().map(brief).collect() }));
             parts.chain([FollowerMessage::Opened(opened(*stream, watch, *is_paused))]).collect()
         }
         Event::Answered { trigger, outcome } => {
@@ -128,26 +128,26 @@ pub fn reports(event: &Event) -> Vec<FollowerMessage> {
 
 fn opened(stream: StreamId, watch: &Watch, paused: bool) -> Opened {
     let limit = |limit: &Limit| WireLimit {
-        audience: Some(codec::write_audience(&limit.audience)),
+        destination: Some(codec::write_destination(&limit.destination)),
         name: limit.concurrency_key.as_deref().map(str::to_owned),
-        most: limit.most,
+        max: limit.max,
     };
     Opened {
         stream: stream.number,
-        audiences: watch.audiences.iter().map(codec::write_audience).collect(),
+        destinations: watch.destinations.iter().map(codec::write_destination).collect(),
         limits: watch.limits.iter().map(limit).collect(),
         paused,
         actor_address: watch.actor_address.as_deref().map(str::to_owned),
     }
 }
 
-pub fn read_watch(Opened { audiences, limits, actor_address, .. }: Opened) -> Result<Arc<Watch>, Unreadable> {
-    let audience = |audience| codec::read_audience(Some(audience));
-    let limit = |WireLimit { audience, name, most }| {
-        Ok(Limit { audience: codec::read_audience(audience)?, concurrency_key: name.map(Into::into), most })
+pub fn read_watch(Opened { destinations, limits, actor_address, .. }: Opened) -> Result<Arc<Watch>, Unreadable> {
+    let destination = |destination| codec::read_destination(Some(destination));
+    let limit = |WireLimit { destination, name, max }| {
+        Ok(Limit { destination: codec::read_destination(destination)?, concurrency_key: name.map(Into::into), max })
     };
     Ok(Arc::new(Watch {
-        audiences: audiences.into_iter().map(audience).collect::<Result<_, _>>()?,
+        destinations: destinations.into_iter().map(destination).collect::<Result<_, _>>()?,
         limits: limits.into_iter().map(limit).collect::<Result<_, Unreadable>>()?,
         actor_address: actor_address.map(Into::into),
     }))
@@ -165,23 +165,23 @@ mod tests {
     #[test]
     fn a_stream_is_reported_with_its_limits_after_the_jobs_that_it_has() {
         let job = sample::job(1000);
-        let limit = |concurrency_key: Option<&str>, most| Limit {
-            audience: job.spec.target.audience.clone(),
+        let limit = |concurrency_key: Option<&str>, max| Limit {
+            destination: job.spec.target.destination.clone(),
             concurrency_key: concurrency_key.map(Into::into),
-            most,
+            max,
         };
-        let audiences = vec![job.spec.target.audience.clone()];
+        let destinations = vec![job.spec.target.destination.clone()];
         let watch = Arc::new(Watch {
-            audiences,
+            destinations,
             limits: vec![limit(None, 2), limit(Some("work"), 1)],
             actor_address: Some("h:1".into()),
         });
-        let (stream, under_way) = (StreamId { replica: 1, number: 7 }, vec![job.clone(); MAX_AT_ONCE + 1]);
-        let mut messages = reports(&Event::opened(stream, watch.clone(), true, under_way));
+        let (stream, in_flight) = (StreamId { replica: 1, number: 7 }, vec![job.clone(); MAX_AT_ONCE + 1]);
+        let mut messages = reports(&Event::opened(stream, watch.clone(), true, in_flight));
         let Some(FollowerMessage::Opened(opened)) = messages.pop() else { panic!("the stream comes last") };
         assert_eq!((opened.stream, opened.paused), (7, true));
         assert_eq!(read_watch(opened).expect("readable"), watch);
-        let jobs = |message| if let FollowerMessage::UnderWay(UnderWay { jobs }) = message { jobs } else { vec![] };
+        let jobs = |message| if let FollowerMessage::InFlight(InFlight { jobs }) = message { jobs } else { vec![] };
         let jobs: Vec<_> = messages.into_iter().flat_map(jobs).collect();
         assert_eq!(jobs.len(), MAX_AT_ONCE + 1);
         let read = codec::read_job(jobs[0].clone()).expect("readable");

@@ -22,7 +22,7 @@ pub struct Reads {
 
 impl Reads {
     pub fn push(&mut self, read: Read) {
-        self.waiting.push(&read.audience.namespace.clone(), 1, read);
+        self.waiting.push(&read.destination.namespace.clone(), 1, read);
     }
 
     /// Starts batches of waiting reads, as long as fewer than `THREADS` are running.

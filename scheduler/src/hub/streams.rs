@@ -26,7 +26,7 @@ struct Started {
 struct Open {
     outbox: Outbox,
     reader: AbortHandle,
-    under_way: HashMap<u64, Started>,
+    in_flight: HashMap<u64, Started>,
     stalls: StallDetector,
 }
 
@@ -61,7 +61,7 @@ impl Streams {
     pub fn open(&mut self, stream: StreamId, outbox: Outbox, results: Results, hub: HubHandle) {
         let reader = self.readers.spawn(read(stream, results, hub, self.metrics.clone()));
         let stalls = StallDetector::new(outbox.state(), clock::read().uptime);
-        self.open.insert(stream, Open { outbox, reader, under_way: HashMap::new(), stalls });
+        self.open.insert(stream, Open { outbox, reader, in_flight: HashMap::new(), stalls });
         self.metrics.count_streams(self.open.len());
     }
 
@@ -86,7 +86,7 @@ impl Streams {
         let Some(open) = self.open.remove(&stream) else { return };
         open.reader.abort();
         self.behind.remove(&stream);
-        self.count_undelivered(open.under_way.into_values());
+        self.count_undelivered(open.in_flight.into_values());
         self.metrics.count_streams(self.open.len());
     }
 
@@ -97,7 +97,7 @@ impl Streams {
             if let Some(open) = self.open.remove(stream) {
                 open.reader.abort();
                 open.outbox.end(Refusal::Closing);
-                self.count_undelivered(open.under_way.into_values());
+                self.count_undelivered(open.in_flight.into_values());
             }
         }
         self.behind.clear();
@@ -110,12 +110,12 @@ impl Streams {
     }
 
     pub fn is_idle(&self) -> bool {
-        self.open.values().all(|open| open.under_way.is_empty())
+        self.open.values().all(|open| open.in_flight.is_empty())
     }
 
     pub fn deliver(&mut self, stream: StreamId, id: u64, job: Arc<Job>) {
         let Some(open) = self.open.get_mut(&stream) else { return };
-        open.under_way.insert(id, Started { at: Instant::now(), kind: Kind::of(&job.spec.target) });
+        open.in_flight.insert(id, Started { at: Instant::now(), kind: Kind::of(&job.spec.target) });
         open.outbox.push(Delivery { stream, id, job }, &self.credit);
         if self.behind.insert(stream) {
             open.stalls = StallDetector::new(open.outbox.state(), clock::read().uptime);
@@ -123,7 +123,7 @@ impl Streams {
     }
 
     pub fn answered(&mut self, stream: StreamId, id: u64, outcome: Outcome) {
-        let started = self.open.get_mut(&stream).and_then(|open| open.under_way.remove(&id));
+        let started = self.open.get_mut(&stream).and_then(|open| open.in_flight.remove(&id));
         if let Some(Started { at, kind }) = started {
             self.metrics.answered(kind, outcome, at.elapsed());
         }
@@ -132,7 +132,7 @@ impl Streams {
     /// Stops expecting results for these deliveries, and counts them as undelivered.
     pub fn give_up(&mut self, stream: StreamId, ids: &[u64]) {
         let Some(open) = self.open.get_mut(&stream) else { return };
-        let started: Vec<_> = ids.iter().filter_map(|id| open.under_way.remove(id)).collect();
+        let started: Vec<_> = ids.iter().filter_map(|id| open.in_flight.remove(id)).collect();
         self.count_undelivered(started.into_iter());
     }
 
@@ -154,7 +154,7 @@ impl Streams {
                     if !unwritten.is_empty() {
                         self.metrics.sending_failed();
                     }
-                    undelivered.extend(unwritten.iter().filter_map(|id| open.under_way.remove(id)));
+                    undelivered.extend(unwritten.iter().filter_map(|id| open.in_flight.remove(id)));
                     changes.push(ReadChange::Stalled(*stream, unwritten));
                 }
             }

@@ -11,7 +11,7 @@ use raft::{Durable as _, NotReplicated};
 use tokio::time::Instant;
 
 use super::input::{MAX_WRITE, Write};
-use crate::core::{Audience, FairQueue, PART, Sizes};
+use crate::core::{Destination, FairQueue, PART, Sizes};
 use crate::grpc::status::Refusal;
 use crate::replica::Replica;
 use crate::storage::codec::{self, ProposalId};
@@ -43,7 +43,7 @@ pub struct Writer {
     /// When the next entry should be proposed; `None` if no records are waiting.
     due: Option<Instant>,
     /// The entry that is being replicated, with its writes. There is at most one.
-    under_way: Option<(ProposalId, Vec<Write>)>,
+    in_flight: Option<(ProposalId, Vec<Write>)>,
     proposal: Option<BoxFuture<'static, Proposed>>,
     last_number: u64,
     last_proposed: Instant,
@@ -52,7 +52,7 @@ pub struct Writer {
     /// The last proposal failed, so the next one waits for [`Self::resume`].
     is_paused: bool,
     /// The apps and actor types that have used more than 80 % of their quota.
-    almost_full: BTreeSet<Audience>,
+    almost_full: BTreeSet<Destination>,
 }
 
 impl Writer {
@@ -62,7 +62,7 @@ impl Writer {
             limits,
             waiting: FairQueue::default(),
             due: None,
-            under_way: None,
+            in_flight: None,
             proposal: None,
             last_number: 0,
             last_proposed: Instant::now(),
@@ -113,9 +113,9 @@ impl Writer {
                     }
                 }
             }
-            for audience in new_jobs.audiences().filter(|_| quotas.limits_each()) {
-                if quotas.is_almost_used(jobs.size_of(audience)) && self.almost_full.insert(audience.clone()) {
-                    tracing::warn!(jobs = audience.prefix(), "an app or actor type has used 80 % of its quota");
+            for destination in new_jobs.destinations().filter(|_| quotas.limits_each()) {
+                if quotas.is_almost_used(jobs.size_of(destination)) && self.almost_full.insert(destination.clone()) {
+                    tracing::warn!(jobs = destination.prefix(), "an app or actor type has used 80 % of its quota");
                 }
             }
         });
@@ -126,7 +126,7 @@ impl Writer {
     /// How long to wait before calling [`Self::propose`]. `None` if nothing is queued, an entry is being replicated, or
     /// the writer is paused after a failure.
     pub fn pause(&self) -> Option<Duration> {
-        let due = self.due.filter(|_| self.under_way.is_none() && !self.is_paused)?;
+        let due = self.due.filter(|_| self.in_flight.is_none() && !self.is_paused)?;
         Some(due.saturating_duration_since(Instant::now()))
     }
 
@@ -148,7 +148,7 @@ impl Writer {
         for write in &writes {
             entry.extend_from_slice(&write.records);
         }
-        self.under_way = Some((proposal, writes));
+        self.in_flight = Some((proposal, writes));
         let node = self.replica.node.clone();
         // This may replace the future of the previous proposal, whose entry has already been applied.
         self.proposal = Some(Box::pin(async move { (proposal, node.propose(entry.into()).await) }));
@@ -165,7 +165,7 @@ impl Writer {
     /// Handles an applied log entry. If it is the one that this writer has proposed, sends the results to the waiting
     /// callers.
     pub fn applied(&mut self, proposal: ProposalId, results: Vec<ApplyResult>) {
-        let Some((_, writes)) = self.under_way.take_if(|(own, _)| *own == proposal) else { return };
+        let Some((_, writes)) = self.in_flight.take_if(|(own, _)| *own == proposal) else { return };
         let mut results = results.into_iter();
         for write in writes {
             let results = results.by_ref().take(write.count).collect();
@@ -179,7 +179,7 @@ impl Writer {
     /// Handles a proposal that was not committed, or whose fate is unknown. Callers get a refusal, and the leader's own
     /// records are queued again.
     pub fn failed(&mut self, proposal: ProposalId, error: &NotReplicated) {
-        let Some((_, writes)) = self.under_way.take_if(|(own, _)| *own == proposal) else { return };
+        let Some((_, writes)) = self.in_flight.take_if(|(own, _)| *own == proposal) else { return };
         self.is_paused = true;
         let refusal = match error {
             NotReplicated::HandingOver | NotReplicated::TooLarge { .. } => Refusal::NotLeading,
@@ -195,7 +195,7 @@ impl Writer {
 
     /// Number of writes that are queued or being replicated.
     pub fn pending(&self) -> usize {
-        self.waiting.len() + self.under_way.as_ref().map_or(0, |(_, writes)| writes.len())
+        self.waiting.len() + self.in_flight.as_ref().map_or(0, |(_, writes)| writes.len())
     }
 
     /// Number of apps and actor types that have used more than 80 % of their quota. Only those for which this replica
@@ -203,7 +203,7 @@ impl Writer {
     pub fn almost_full(&mut self) -> usize {
         self.replica.machine.with(|state| {
             let quotas = self.limits.quotas(state.format());
-            self.almost_full.retain(|audience| quotas.is_almost_used(state.jobs().size_of(audience)));
+            self.almost_full.retain(|destination| quotas.is_almost_used(state.jobs().size_of(destination)));
         });
         self.almost_full.len()
     }
@@ -216,8 +216,8 @@ impl Writer {
     /// Refuses all waiting requests, because the leadership has ended.
     pub fn clear(&mut self) {
         (self.proposal, self.due, self.is_paused) = (None, None, false);
-        let under_way = self.under_way.take().into_iter().flat_map(|(_, writes)| writes);
-        for reply in under_way.filter_map(|write| write.reply) {
+        let in_flight = self.in_flight.take().into_iter().flat_map(|(_, writes)| writes);
+        for reply in in_flight.filter_map(|write| write.reply) {
             drop(reply.send(Err(Refusal::Unclear)));
         }
         for reply in self.waiting.drain().filter_map(|write| write.reply) {

@@ -76,5 +76,5 @@ impl KeyRange {
 }
 
 pub(super) fn selection(prefix: &str) -> Selection {
-    Selection { prefix: prefix.to_owned(), audience: None, actor_id: None }
+    Selection { prefix: prefix.to_owned(), destination: None, actor_id: None }
 }

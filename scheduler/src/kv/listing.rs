@@ -20,12 +20,12 @@ enum Found {
 }
 
 /// Returns the records that `request` asks for, and the number that match regardless of its limit. `replicas` yields
-/// the keys of the running replicas, in order. Fails if the result would exceed `most` bytes.
+/// the keys of the running replicas, in order. Fails if the result would exceed `max` bytes.
 pub fn list(
     request: &RangeRequest,
     jobs: &JobView,
     replicas: impl Iterator<Item = Vec<u8>>,
-    most: usize,
+    max: usize,
 ) -> Result<(Vec<KeyValue>, usize), Refusal> {
     let span = Span { key: &request.key, end: &request.range_end };
     let (limit, is_reversed) =
@@ -40,7 +40,7 @@ pub fn list(
         if found.len() > limit {
             size -= found.pop_front().map_or(0, |first| first.size());
         }
-        if size > most { Err(Refusal::LongList { most }) } else { Ok(()) }
+        if size > max { Err(Refusal::LongList { max }) } else { Ok(()) }
     };
     for folder in [Folder::Counters, Folder::Jobs] {
         let (one, prefix) = match span.in_folder(folder.prefix()) {
@@ -59,8 +59,8 @@ pub fn list(
         found.make_contiguous().reverse();
     }
     let has_payloads = !request.keys_only && !request.without_payloads;
-    if has_payloads && size + found.iter().map(Found::content_size).sum::<usize>() > most {
-        return Err(Refusal::LongList { most });
+    if has_payloads && size + found.iter().map(Found::content_size).sum::<usize>() > max {
+        return Err(Refusal::LongList { max });
     }
     Ok((found.into_iter().filter_map(|found| found.record(request, jobs)).collect(), count))
 }

@@ -75,7 +75,7 @@ impl<T: JobTable> KvService<T> {
         let replicas: BTreeSet<_> =
             self.table.replicas()?.into_iter().map(|id| format!("{REPLICAS}{id}").into_bytes()).collect();
         let (limit, request) = (listing::limit(request), request.clone());
-        let list = move |jobs: &JobView, most| listing::list(&request, jobs, replicas.into_iter(), most);
+        let list = move |jobs: &JobView, max| listing::list(&request, jobs, replicas.into_iter(), max);
         let (kvs, count) = self.table.search(list).await?;
         Ok(RangeResponse { header: HEADER, kvs, more: count > limit, count: number(count) })
     }

@@ -12,7 +12,7 @@ use jiff::SignedDuration;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Mutex;
 
-use crate::core::{Audience, DiskError, Recipients, workflow_audiences};
+use crate::core::{Destination, DiskError, Recipients, workflow_destinations};
 use crate::replica::Replica;
 
 /// Counting stops at this many jobs, because it reads from the disk.
@@ -48,7 +48,7 @@ struct Answer {
 pub struct Backlog {
     replica: OnceLock<Replica>,
     /// Lets only one count run at a time, because the endpoint needs no authentication.
-    turn: Arc<Mutex<()>>,
+    one_at_a_time: Arc<Mutex<()>>,
 }
 
 impl Backlog {
@@ -62,7 +62,7 @@ impl Backlog {
 }
 
 impl Question {
-    fn audiences(&self) -> Result<Vec<Audience>, HttpError> {
+    fn destinations(&self) -> Result<Vec<Destination>, HttpError> {
         let refuse = |text: String| Err((StatusCode::BAD_REQUEST, text));
         let types: Vec<_> = self.actor_types.split(',').filter(|name| !name.is_empty()).collect();
         if self.namespace.is_empty() || self.app.is_empty() {
@@ -73,8 +73,8 @@ impl Question {
         }
         let recipients = types.into_iter().map(|name| Recipients::ActorType(name.into()));
         let recipients = recipients.chain([Recipients::App(self.app.as_str().into())]);
-        let named = recipients.map(|recipients| Audience { namespace: self.namespace.as_str().into(), recipients });
-        let mut all: Vec<_> = named.chain(workflow_audiences(&self.namespace, &self.app)).collect();
+        let named = recipients.map(|recipients| Destination { namespace: self.namespace.as_str().into(), recipients });
+        let mut all: Vec<_> = named.chain(workflow_destinations(&self.namespace, &self.app)).collect();
         all.sort();
         all.dedup();
         Ok(all)
@@ -85,7 +85,7 @@ async fn answer(
     State(backlog): State<Arc<Backlog>>,
     Query(question): Query<Question>,
 ) -> Result<Json<Answer>, HttpError> {
-    let audiences = question.audiences()?;
+    let destinations = question.destinations()?;
     let unavailable = |why: &str| (StatusCode::SERVICE_UNAVAILABLE, format!("this replica {why}\n"));
     // A replica that may be behind must not answer: a stale zero would make the autoscaler stop an app that has work.
     let is_current = |replica: &&Replica| {
@@ -94,13 +94,13 @@ async fn answer(
     let replica =
         backlog.replica.get().filter(is_current).ok_or_else(|| unavailable("does not know the current jobs"))?;
     // The guard moves into the blocking task, because the count continues even if the client disconnects.
-    let turn = backlog.turn.clone().lock_owned().await;
+    let one_at_a_time = backlog.one_at_a_time.clone().lock_owned().await;
     let (now, within) = (replica.clock.read().clock, SignedDuration::from_secs(question.within_seconds.into()));
     let until = now.saturating_add(within).unwrap_or(now);
     let jobs = replica.machine.with(|state| state.jobs().apart());
     let count = move || -> Result<usize, DiskError> {
-        let _turn = turn;
-        let count = audiences.iter().flat_map(|audience| jobs.due(audience, until)).take(MAX_COUNTED).count();
+        let _guard = one_at_a_time;
+        let count = destinations.iter().flat_map(|destination| jobs.due(destination, until)).take(MAX_COUNTED).count();
         jobs.check().map(|()| count)
     };
     let jobs = replica.compute(count).await.map_err(|_| unavailable("stops"))?;

@@ -11,7 +11,7 @@ use crate::replica::Replica;
 
 /// The health metrics of this replica. Clones update the same metrics.
 #[derive(Clone, Debug)]
-pub struct Health {
+pub struct HealthMetrics {
     state: Family<[(&'static str, &'static str); 1], Gauge>,
     damaged: Gauge,
     possible_loss: Gauge,
@@ -23,7 +23,7 @@ pub struct Health {
     clock_offset: Gauge,
 }
 
-impl Health {
+impl HealthMetrics {
     pub fn register(registry: &mut Registry) -> Self {
         let (state, damaged, possible_loss, last_repair, size, used, short, clock_offset) = Default::default();
         let health =
@@ -46,11 +46,11 @@ impl Health {
         health
     }
 
-    fn set_state(&self, now: Option<raft::Health>) {
-        for state in raft::Health::ALL {
+    fn set_state(&self, now: Option<raft::StoreHealth>) {
+        for state in raft::StoreHealth::ALL {
             self.state.get_or_create(&[("state", state.name())]).set((Some(state) == now).into());
         }
-        self.damaged.set(matches!(now, Some(raft::Health::Damaged | raft::Health::LostEntries)).into());
+        self.damaged.set(matches!(now, Some(raft::StoreHealth::Damaged | raft::StoreHealth::LostEntries)).into());
     }
 
     pub fn report(&self, replica: &Replica, space: Space) {

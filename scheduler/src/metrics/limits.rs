@@ -29,7 +29,7 @@ impl Limits {
         for state in states {
             let label = escape(&state.name);
             if let Some(same) = by_label.get_mut(&label) {
-                same.under_way += state.under_way;
+                same.in_flight += state.in_flight;
                 same.waiting += state.waiting;
                 same.throttled += state.throttled;
             } else if by_label.len() < MAX_SERIES {
@@ -49,7 +49,7 @@ impl Collector for Limits {
         let help = "Deliveries under way that a concurrency limit counts";
         let mut family = encoder.encode_descriptor("concurrency_inflight", help, None, MetricType::Gauge)?;
         for (label, state) in &*states {
-            ConstGauge::new(state.under_way).encode(family.encode_family(&labels(label))?)?;
+            ConstGauge::new(state.in_flight).encode(family.encode_family(&labels(label))?)?;
         }
         let help = "Due jobs that wait for a concurrency limit";
         let mut family = encoder.encode_descriptor("concurrency_pending", help, None, MetricType::Gauge)?;

@@ -24,13 +24,13 @@ pub async fn run(replica: Replica, hub: HubHandle, metrics: Metrics, stop: Cance
                 continue;
             }
             let jobs = replica.machine.with(|state| state.jobs().apart());
-            let (audiences, jobs) = replica.compute(move || (jobs.audiences().collect(), jobs)).await?;
-            let Some(unserved) = hub.unserved(audiences).await else { continue };
+            let (destinations, jobs) = replica.compute(move || (jobs.destinations().collect(), jobs)).await?;
+            let Some(unserved) = hub.unserved(destinations).await else { continue };
             let now = replica.clock.read().clock;
             let added;
             (added, known) = replica.compute(move || (known.count(&jobs, unserved, now), known)).await?;
-            for (audience, count) in added {
-                metrics.undelivered_by(Kind::of_audience(&audience), count);
+            for (destination, count) in added {
+                metrics.undelivered_by(Kind::of_destination(&destination), count);
             }
             metrics.without_sidecar.set(known.waiting());
         }

@@ -26,14 +26,14 @@ impl Collector for WithoutSidecar {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
         let help = "On the leader, due jobs of an app or actor type for which no sidecar is connected";
         let mut family = encoder.encode_descriptor("jobs_without_sidecar", help, None, MetricType::Gauge)?;
-        for Waiting { audience, jobs } in &*self.0.lock() {
-            let recipients = match &audience.recipients {
+        for Waiting { destination, jobs } in &*self.0.lock() {
+            let recipients = match &destination.recipients {
                 Recipients::App(id) => ("app_id", escape(id)),
                 Recipients::ActorType(name) => ("actor_type", escape(name)),
             };
             // The label is not called `namespace`, because Prometheus sets that to the namespace of the scheduler's
             // pod.
-            let labels = [("app_namespace", escape(&audience.namespace)), recipients];
+            let labels = [("app_namespace", escape(&destination.namespace)), recipients];
             ConstGauge::new(i64::try_from(*jobs).unwrap_or(i64::MAX)).encode(family.encode_family(&labels)?)?;
         }
         Ok(())

@@ -6,7 +6,7 @@ use std::io::{self, Write as _};
 use std::path::Path;
 
 use raft::log::uncached;
-use raft::{Faults, Health};
+use raft::{Faults, StoreHealth};
 
 use crate::storage::paths::folder_of;
 
@@ -28,7 +28,7 @@ pub fn works(store: &Path, faults: &Faults) -> bool {
 }
 
 fn is_of_the_disk(error: &io::Error) -> bool {
-    Faults::kind_of(error) == Some(Health::Unavailable)
+    Faults::kind_of(error) == Some(StoreHealth::Unavailable)
 }
 
 /// Writes, syncs, reads and deletes a probe file beside the store. Returns false only for an I/O error of the disk.

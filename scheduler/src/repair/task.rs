@@ -8,7 +8,7 @@ use std::time::Duration;
 use actor_placement::Placement;
 use proto::jobs::v1::{RepairRequest, RepairStep};
 use raft::core::{Report, Role};
-use raft::{ClusterId, Health, NotRetired, Origin, Store};
+use raft::{ClusterId, NotRetired, Origin, Store, StoreHealth};
 use runtime::{BoxError, CancellationToken};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
@@ -125,22 +125,24 @@ impl RepairTask {
         }
     }
 
-    fn tell(&self, health: Health) {
+    fn tell(&self, health: StoreHealth) {
         let what = self.replica.faults.worst().map(|fault| fault.what);
         match health {
-            Health::Sound | Health::Torn => {}
-            Health::Full => tracing::error!("the volume is full: this replica waits for space"),
-            Health::Unavailable => {
+            StoreHealth::Sound | StoreHealth::Torn => {}
+            StoreHealth::Full => tracing::error!("the volume is full: this replica waits for space"),
+            StoreHealth::Unavailable => {
                 tracing::error!(error = what, advice = REMOUNT, "the disk reports errors: this replica waits for it");
             }
-            Health::Damaged | Health::LostEntries => tracing::error!(damage = what, "the store is damaged"),
-            Health::Replaced => tracing::error!(reason = what, "the other replicas have gone on without this store"),
+            StoreHealth::Damaged | StoreHealth::LostEntries => tracing::error!(damage = what, "the store is damaged"),
+            StoreHealth::Replaced => {
+                tracing::error!(reason = what, "the other replicas have gone on without this store")
+            }
         }
     }
 
     /// The automatic part: tries to repair a damaged store, or to reopen a closed one. Returns the restart that this
     /// needs, if any.
-    async fn recover(&self, health: Health, memory: &mut Memory) -> Result<Option<Restart>, BoxError> {
+    async fn recover(&self, health: StoreHealth, memory: &mut Memory) -> Result<Option<Restart>, BoxError> {
         let (file, faults) = (self.limits.store().to_owned(), self.replica.faults.clone());
         if health.needs_repair() {
             let Err(reason) = self.repair_unasked(health, memory).await else { return Ok(Some(self.leaving())) };
@@ -153,23 +155,23 @@ impl RepairTask {
             return Ok(None);
         }
         let may_work =
-            health != Health::Unavailable || self.replica.compute(move || disk::works(&file, &faults)).await?;
+            health != StoreHealth::Unavailable || self.replica.compute(move || disk::works(&file, &faults)).await?;
         memory.touched = Instant::now();
         Ok((may_work && self.replica.node.health() == health).then_some(Restart::Plain))
     }
 
-    fn reopens_after(&self, health: Health) -> Option<Duration> {
+    fn reopens_after(&self, health: StoreHealth) -> Option<Duration> {
         match (health, &self.restart) {
             // This also applies to a store that is still open, because its components do not recover from an I/O error.
-            (Health::Unavailable, _) => Some(REOPEN_SOON),
+            (StoreHealth::Unavailable, _) => Some(REOPEN_SOON),
             _ if self.origin != Origin::StandIn => None,
             // Retry even if the volume is still full: opening the store frees some space, which may be enough.
-            (Health::Full, _) => {
+            (StoreHealth::Full, _) => {
                 Some(if self.limits.space().room() == Room::Full { REOPEN_LATER } else { REOPEN_SOON })
             }
-            (Health::Damaged, Restart::Closed(_)) => Some(REOPEN_ABANDONED),
-            (Health::Damaged, Restart::Failed(_)) => Some(REOPEN_LATER),
-            (Health::Damaged, _) if self.replica.faults.has(Health::Unavailable) => Some(REOPEN_LATER),
+            (StoreHealth::Damaged, Restart::Closed(_)) => Some(REOPEN_ABANDONED),
+            (StoreHealth::Damaged, Restart::Failed(_)) => Some(REOPEN_LATER),
+            (StoreHealth::Damaged, _) if self.replica.faults.has(StoreHealth::Unavailable) => Some(REOPEN_LATER),
             _ => None,
         }
     }
@@ -192,10 +194,10 @@ impl RepairTask {
         Ok(())
     }
 
-    async fn repair_unasked(&self, health: Health, memory: &mut Memory) -> Result<(), String> {
+    async fn repair_unasked(&self, health: StoreHealth, memory: &mut Memory) -> Result<(), String> {
         let obstacle = if self.replica.node.is_alone() {
             "there is no other replica: `scheduler repair` saves what is readable"
-        } else if health == Health::Replaced {
+        } else if health == StoreHealth::Replaced {
             "it may have jobs that the others lack: `scheduler repair` keeps it, and makes this replica rejoin"
         } else if !self.is_automatic {
             "--auto-repair is off: run `scheduler repair`"
@@ -221,7 +223,7 @@ impl RepairTask {
     /// empty one. A damaged store may be deleted later. Any other is never deleted, because it may have jobs that the
     /// other replicas lack.
     fn leaving(&self) -> Restart {
-        if matches!(self.replica.node.health(), Health::Damaged | Health::LostEntries) {
+        if matches!(self.replica.node.health(), StoreHealth::Damaged | StoreHealth::LostEntries) {
             Restart::Replace
         } else {
             Restart::Rejoin
@@ -268,7 +270,7 @@ impl RepairTask {
                 let left = command
                     .reports
                     .iter()
-                    .filter(|it| it.is_outdated && (it.role != Role::Closed || it.health == Health::Replaced));
+                    .filter(|it| it.is_outdated && (it.role != Role::Closed || it.health == StoreHealth::Replaced));
                 let next = left.map(|it| format!("to make {} rejoin, run `scheduler repair` there", it.name));
                 let lines = command
                     .after_reports(["the store is sound, and this replica votes".into()].into_iter().chain(next));

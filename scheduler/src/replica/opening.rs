@@ -9,7 +9,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use raft::{Channels, Credentials, Durable as _, Faults, Health, Member, Node, Options, Origin, Store, Work};
+use raft::{Channels, Credentials, Durable as _, Faults, Member, Node, Options, Origin, Store, StoreHealth, Work};
 use runtime::BoxError;
 
 use crate::args::{Config, StoreOptions};
@@ -67,7 +67,7 @@ impl Opening<'_> {
                 opened => return opened,
             },
         }
-        if faults.has(Health::Full) {
+        if faults.has(StoreHealth::Full) {
             ballast::release(self.limits.store());
         }
         self.start(Store::open(None)?.watched_by(faults.clone()), Origin::StandIn, Arc::new(Unusable), &faults).await
@@ -76,7 +76,7 @@ impl Opening<'_> {
     async fn open_store(&self, faults: &Faults) -> Result<Opened, BoxError> {
         let (file, upstream) = (self.limits.store(), self.config.store.folder.join(UPSTREAM_FOLDER));
         let in_folder = |error: io::Error| {
-            if Faults::kind_of(&error).is_some_and(Health::may_pass) {
+            if Faults::kind_of(&error).is_some_and(StoreHealth::may_pass) {
                 faults.note(&error);
             }
             unusable(&self.config.store.folder, &error)
@@ -88,8 +88,8 @@ impl Opening<'_> {
         let origin = repair::prepare(file, &self.config.restart).map_err(in_folder)?;
         takeover::set_aside_if_outdated(file, &upstream).map_err(in_folder)?;
         if origin == Origin::Own && !file.try_exists().map_err(in_folder)? {
-            let most = self.limits.takeover();
-            tokio::task::spawn_blocking(move || takeover::check_size(&upstream, most)).await??;
+            let max = self.limits.takeover();
+            tokio::task::spawn_blocking(move || takeover::check_size(&upstream, max)).await??;
         }
         if volume::has_only_a_checkpoint(file) {
             let what = format!("{}: the file is empty or missing, but its folder is not", file.display());

@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::{FallocateFlags, fallocate, statfs};
 
-/// The ballast's size is that of the volume divided by this number, but at most `MOST` bytes.
+/// The ballast's size is that of the volume divided by this number, but at most `MAX_SIZE` bytes.
 const SHARE: u64 = 32;
-const MOST: u64 = 16 << 20;
+const MAX_SIZE: u64 = 16 << 20;
 /// The ballast is created only if more than this many times its size is free.
 const PLENTY: u64 = 8;
 /// The `statfs` magic number of tmpfs. No ballast is created there, because it would take memory.
@@ -27,7 +27,7 @@ pub fn release(store: &Path) {
 /// Removes the ballast of `store` if less than its size is free, and creates it if plenty is. `volume` and `free` are
 /// the total and the free bytes of the volume.
 pub fn adjust(store: &Path, volume: u64, free: u64) {
-    let (size, exists) = (MOST.min(volume / SHARE), path(store).exists());
+    let (size, exists) = (MAX_SIZE.min(volume / SHARE), path(store).exists());
     let is_memory = || statfs(store).is_ok_and(|disk| u32::try_from(disk.f_type) == Ok(TMPFS));
     let create = || -> io::Result<()> {
         let file = File::create(path(store))?;

@@ -5,7 +5,7 @@ use prost::Message as _;
 use proto::jobs::v1 as encoded;
 
 pub use crate::core::state::encoding::{
-    Unreadable, read_audience, read_duration, read_job, read_trigger, write_audience, write_job, write_trigger,
+    Unreadable, read_destination, read_duration, read_job, read_trigger, write_destination, write_job, write_trigger,
 };
 use crate::core::state::encoding::{read_progress, read_spec, write_progress, write_spec};
 use crate::core::{Existing, Job, JobRecord, Jobs, RequestId, UploadId};
@@ -141,7 +141,7 @@ mod tests {
 
     use super::*;
     use crate::core::{
-        Audience, Counter, FailurePolicy, Progress, Recipients, Request, Rows, Spec, Target, Trigger, Version,
+        Counter, Destination, FailurePolicy, Progress, Recipients, Request, Rows, Spec, Target, Trigger, Version,
     };
 
     fn restored(snapshot: &[u8]) -> Result<Jobs, Unreadable> {
@@ -154,8 +154,8 @@ mod tests {
     }
 
     fn put(request: Request, existing: Existing) -> JobRecord {
-        let audience = Audience { namespace: "ns".into(), recipients: Recipients::ActorType("t||u".into()) };
-        let target = Target { audience, actor_id: "1||".into() };
+        let destination = Destination { namespace: "ns".into(), recipients: Recipients::ActorType("t||u".into()) };
+        let target = Target { destination, actor_id: "1||".into() };
         let now = Timestamp::new(1_700_000_000, 5).expect("a time");
         let spec = Spec {
             key: target.key("a||b").expect("a name"),

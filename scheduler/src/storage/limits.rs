@@ -141,12 +141,12 @@ impl Limits {
     }
 
     pub fn log(&self) -> LogLimits {
-        let most = MAX_LOG.min(self.space().usable / LOG_SHARE);
-        LogLimits { keep: LOG_KEPT.min(most / 2), most }
+        let max = MAX_LOG.min(self.space().usable / LOG_SHARE);
+        LogLimits { keep: LOG_KEPT.min(max / 2), max }
     }
 
     pub fn check_job(&self, size: usize) -> Result<(), Refusal> {
-        if size > self.job { Err(Refusal::TooLarge { size, most: self.job }) } else { Ok(()) }
+        if size > self.job { Err(Refusal::TooLarge { size, max: self.job }) } else { Ok(()) }
     }
 }
 

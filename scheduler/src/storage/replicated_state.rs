@@ -313,9 +313,15 @@ mod tests {
         let (mut state, from_upstream) = (ReplicatedState::default(), put(1, Existing::Keep));
         let apply = |state: &mut ReplicatedState, entry: &[u8]| state.apply(entry).expect("a readable entry");
         let deliverable = |state: &ReplicatedState| {
-            let audience = sample::spec(0).target.audience;
-            let read =
-                Read { audience, number: 1, from: Trigger::FIRST, until: Timestamp::MAX, most: usize::MAX, only: None };
+            let destination = sample::spec(0).target.destination;
+            let read = Read {
+                destination,
+                number: 1,
+                from: Trigger::FIRST,
+                until: Timestamp::MAX,
+                max: usize::MAX,
+                only: None,
+            };
             state.reader()(read).jobs.len()
         };
         // The second attempt is that of another leader.

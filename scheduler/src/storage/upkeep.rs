@@ -4,7 +4,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use raft::{Durable as _, Health};
+use raft::{Durable as _, StoreHealth};
 use runtime::{BoxError, CancellationToken};
 
 use crate::core::Room;
@@ -51,7 +51,7 @@ async fn watch_volume(replica: &Replica, jobs: &JobStore) -> Result<(), BoxError
             space
         };
         let space = replica.compute(measure).await?;
-        if space.room() != Room::Enough || replica.faults.has(Health::Full) {
+        if space.room() != Room::Enough || replica.faults.has(StoreHealth::Full) {
             remove_damaged_copy(replica, jobs.limits().store().to_owned()).await?;
         }
         match (std::mem::replace(&mut known, space.room()), known) {

@@ -21,10 +21,10 @@ pub enum Error {
     #[error("upstream's database ends before log entry {0}, which the log lacks")]
     MissingEntries(u64),
     #[error(
-        "the jobs of upstream's scheduler take {size} bytes, and there is room for {most}: give the scheduler more \
+        "the jobs of upstream's scheduler take {size} bytes, and there is room for {max}: give the scheduler more \
          memory or a larger volume, or go back to upstream's, and delete some of them first"
     )]
-    NoRoom { size: usize, most: usize },
+    NoRoom { size: usize, max: usize },
     #[error("the job {0:?} is too large for a replica of an earlier release: finish the upgrade")]
     Large(String),
 }

@@ -28,13 +28,13 @@ pub type Parts = BoxStream<'static, Result<FromUpstream, Status>>;
 #[derive(Clone, Debug)]
 pub struct UpstreamFolder {
     path: PathBuf,
-    most: usize,
+    max: usize,
 }
 
 impl UpstreamFolder {
-    /// `most` is the size limit of all jobs together.
-    pub fn new(path: &Path, most: usize) -> Self {
-        Self { path: path.to_owned(), most }
+    /// `max` is the size limit of all jobs together.
+    pub fn new(path: &Path, max: usize) -> Self {
+        Self { path: path.to_owned(), max }
     }
 
     /// The service through which the leader reads the folder.
@@ -45,9 +45,9 @@ impl UpstreamFolder {
     /// Reads the folder, and returns its contents. `format` is the cluster's store format, which decides whether large
     /// jobs can be split into parts.
     pub async fn open(&self, format: u32) -> Result<Parts, Status> {
-        let Self { path, most } = self.clone();
+        let Self { path, max } = self.clone();
         let reading =
-            tokio::task::spawn_blocking(move || find(&path, most)?.map(|jobs| parts(jobs, format)).transpose());
+            tokio::task::spawn_blocking(move || find(&path, max)?.map(|jobs| parts(jobs, format)).transpose());
         let found = reading.await.map_err(|error| Status::internal(error.to_string()))?;
         let found = found.map_err(|error| Status::unavailable(runtime::error_chain(&error)))?;
         Ok(stream::iter(found.into_iter().flatten()).map(Ok).boxed())
@@ -63,25 +63,25 @@ impl Upstream for UpstreamFolder {
     }
 }
 
-/// Reads the jobs in `folder`, and fails if they exceed `most` bytes. Returns `None` if there is no etcd log, because
+/// Reads the jobs in `folder`, and fails if they exceed `max` bytes. Returns `None` if there is no etcd log, because
 /// upstream's scheduler never ran here. etcd creates its database before its log, so a log without a database is an
 /// error.
-pub(super) fn find(folder: &Path, most: usize) -> Result<Option<UpstreamJobs>, Error> {
+pub(super) fn find(folder: &Path, max: usize) -> Result<Option<UpstreamJobs>, Error> {
     if !folder.join(super::WAL).try_exists()? {
         return Ok(None);
     }
     let jobs = super::read(folder, clock::now())?;
     let size = jobs.size();
-    if size > most { Err(Error::NoRoom { size, most }) } else { Ok(Some(jobs)) }
+    if size > max { Err(Error::NoRoom { size, max }) } else { Ok(Some(jobs)) }
 }
 
-/// Fails if the folder has more than `most` bytes of jobs. Call it before this replica joins the cluster: Kubernetes
+/// Fails if the folder has more than `max` bytes of jobs. Call it before this replica joins the cluster: Kubernetes
 /// replaces the pods one by one, so the rollout then stops, and upstream's remaining replicas keep running.
 ///
 /// Other errors are ignored, because they may concern only this replica. They are left to the
 /// [`TakeoverTask`](super::TakeoverTask).
-pub fn check_size(folder: &Path, most: usize) -> Result<(), Error> {
-    match find(folder, most) {
+pub fn check_size(folder: &Path, max: usize) -> Result<(), Error> {
+    match find(folder, max) {
         Err(error @ Error::NoRoom { .. }) => Err(error),
         Ok(_) | Err(_) => Ok(()),
     }

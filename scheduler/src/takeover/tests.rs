@@ -89,7 +89,7 @@ fn a_folder_in_use_is_refused() {
 
 #[test]
 fn a_folder_with_more_jobs_than_fit_is_refused_at_the_start() {
-    let refused = |most| match check_size(&folder("killed"), most) {
+    let refused = |max| match check_size(&folder("killed"), max) {
         Err(Error::NoRoom { size, .. }) => Some(size),
         _ => None,
     };

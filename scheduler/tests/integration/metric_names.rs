@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use raft::Status;
-use scheduler::core::{Audience, LimitState, Outcome, Recipients, Target};
+use scheduler::core::{Destination, LimitState, Outcome, Recipients, Target};
 use scheduler::metrics::{Kind, Metrics};
 
 #[test]
 fn streams_limits_and_the_store_have_upstreams_names() {
     let mut registry = runtime::metrics::Registry::default();
     let metrics = Metrics::register(&mut registry);
-    let state = |name: &str| LimitState { name: name.into(), under_way: 1, waiting: 2, throttled: 3 };
+    let state = |name: &str| LimitState { name: name.into(), in_flight: 1, waiting: 2, throttled: 3 };
     metrics.limits.set([state("type"), state("type"), state("type:an \"odd\" key")]);
     metrics.count_streams(9);
     let text = runtime::metrics::exposition(&registry).expect("writing to a string cannot fail");
@@ -38,7 +38,8 @@ fn streams_limits_and_the_store_have_upstreams_names() {
 fn jobs_and_errors_have_upstreams_names_labels_and_buckets() {
     let mut registry = runtime::metrics::Registry::default();
     let metrics = Metrics::register(&mut registry);
-    let target = |recipients| Target { audience: Audience { namespace: "ns".into(), recipients }, actor_id: "".into() };
+    let target =
+        |recipients| Target { destination: Destination { namespace: "ns".into(), recipients }, actor_id: "".into() };
     let (job, reminder) = (target(Recipients::App("app".into())), target(Recipients::ActorType("type".into())));
     metrics.scheduled(Some(&job), false);
     metrics.scheduled(None, true);

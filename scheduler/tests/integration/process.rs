@@ -120,7 +120,7 @@ async fn it_ends_within_fifteen_seconds_although_a_client_opened_a_stream_and_sa
 }
 
 #[tokio::test]
-async fn a_job_under_way_may_end_while_the_process_stops_and_does_not_come_again() {
+async fn a_job_in_flight_may_end_while_the_process_stops_and_does_not_come_again() {
     let mut scheduler = Replica::alone();
     scheduler.until_answer("/healthz", 200).await;
     schedule(&scheduler).await;

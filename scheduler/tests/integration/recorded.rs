@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use jiff::{SignedDuration, Timestamp};
 use literals::duration::GoDuration;
-use scheduler::core::{Audience, Counter, FailurePolicy, Outcome, Plan, Recipients, Request, Schedule, Target};
+use scheduler::core::{Counter, Destination, FailurePolicy, Outcome, Plan, Recipients, Request, Schedule, Target};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
@@ -177,8 +177,8 @@ fn jobs_have_upstreams_refusals_ticks_and_retries() {
 
 #[test]
 fn names_have_upstreams_limits() {
-    let audience = Audience { namespace: "ns".into(), recipients: Recipients::App("id".into()) };
-    let target = Target { audience, actor_id: "".into() };
+    let destination = Destination { namespace: "ns".into(), recipients: Recipients::App("id".into()) };
+    let target = Target { destination, actor_id: "".into() };
     // A line has the name and, if upstream refuses it, the error.
     for line in lines::<Vec<String>>(include_str!("../golden/names.jsonl")) {
         // The error quotes the key in Go's form, so only the text after it is compared.

@@ -13,7 +13,7 @@ use proptest::prelude::*;
 use raft::Durable as _;
 use rand::{Rng as _, SeedableRng as _};
 use scheduler::core::state::layout;
-use scheduler::core::{Audience, Counter, Existing, JobRecord, Recipients, Request, Rows, Spec, Target, UploadId};
+use scheduler::core::{Counter, Destination, Existing, JobRecord, Recipients, Request, Rows, Spec, Target, UploadId};
 use scheduler::storage::codec::{self, ProposalId};
 use scheduler::storage::replicated_state::ReplicatedState;
 use scheduler::storage::volume::{Folder, Volume};
@@ -30,8 +30,8 @@ async fn volume(folder: &TempDir) -> Arc<dyn Volume> {
 
 /// A job whose content cannot be compressed.
 fn put(name: u64, size: usize) -> JobRecord {
-    let audience = Audience { namespace: "ns".into(), recipients: Recipients::App("app".into()) };
-    let (target, now) = (Target { audience, actor_id: "".into() }, Timestamp::UNIX_EPOCH);
+    let destination = Destination { namespace: "ns".into(), recipients: Recipients::App("app".into()) };
+    let (target, now) = (Target { destination, actor_id: "".into() }, Timestamp::UNIX_EPOCH);
     let plan = Request { due_time: Some("1h".into()), ..Request::default() }.plan(now).expect("a valid job");
     let progress = plan.progress(Counter::default(), now).expect("it has no schedule");
     let mut content = vec![0; size];

@@ -41,7 +41,7 @@ use crate::{HEALS, Mistake};
 type Opened = (Replica, Store, Origin, raft::Tasks);
 
 /// So short that a replica needs a snapshot after some seconds away.
-const LOG: LogLimits = LogLimits { keep: 2 << 10, most: 64 << 10 };
+const LOG: LogLimits = LogLimits { keep: 2 << 10, max: 64 << 10 };
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum State {

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use informer::{Collection, Event, Health, Informer, Key, Object};
+use informer::{Collection, Event, Informer, Key, Object, WatchHealth};
 use k8s_openapi::api::core::v1::Pod;
 use kube::Client;
 use kube::api::ApiResource;
@@ -24,7 +24,7 @@ type Name = (Box<str>, Box<str>);
 #[derive(Debug)]
 pub(super) struct Cache<T> {
     objects: RwLock<HashMap<Name, T>>,
-    health: watch::Receiver<Health>,
+    health: watch::Receiver<WatchHealth>,
 }
 
 fn name(Key { namespace, name }: Key) -> Name {
@@ -100,7 +100,7 @@ impl<T: Clone + Send + Sync> Cache<T> {
     }
 }
 
-fn is_ready(health: &Health) -> bool {
+fn is_ready(health: &WatchHealth) -> bool {
     health.is_synced || health.is_forbidden
 }
 

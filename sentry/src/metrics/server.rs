@@ -30,10 +30,10 @@ impl Collector for ServerMetrics {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> std::fmt::Result {
         let Some(Server { handshakes, connections }) = self.0.get() else { return Ok(()) };
         let open = i64::try_from(connections.connections()).unwrap_or(i64::MAX);
-        let under_way = i64::try_from(handshakes.under_way()).unwrap_or(i64::MAX);
+        let in_flight = i64::try_from(handshakes.in_flight()).unwrap_or(i64::MAX);
         for (name, help, value) in [
             ("dapr_sentry_connections", "Open connections", open),
-            ("dapr_sentry_handshakes", "Running TLS handshakes", under_way),
+            ("dapr_sentry_handshakes", "Running TLS handshakes", in_flight),
         ] {
             let gauge = ConstGauge::new(value);
             gauge.encode(encoder.encode_descriptor(name, help, None, gauge.metric_type())?)?;

@@ -32,8 +32,8 @@ struct Api {
     latency: Duration,
     /// All reviews fail before this time.
     away_until: Instant,
-    under_way: AtomicUsize,
-    most_under_way: AtomicUsize,
+    in_flight: AtomicUsize,
+    most_in_flight: AtomicUsize,
     reviews: AtomicUsize,
     /// When the current attempt of each caller began.
     began: Mutex<Vec<Instant>>,
@@ -46,8 +46,8 @@ impl Api {
         Self {
             latency,
             away_until: Instant::now(),
-            under_way: AtomicUsize::new(0),
-            most_under_way: AtomicUsize::new(0),
+            in_flight: AtomicUsize::new(0),
+            most_in_flight: AtomicUsize::new(0),
             reviews: AtomicUsize::new(0),
             began: Mutex::new(vec![Instant::now(); callers]),
             oldest: Mutex::new(Duration::ZERO),
@@ -66,27 +66,27 @@ impl Api {
         if Instant::now() < self.away_until {
             return failure(StatusCode::SERVICE_UNAVAILABLE);
         }
-        let under_way = UnderWay::enter(self);
+        let in_flight = InFlight::enter(self);
         sleep(self.latency).await;
-        drop(under_way);
+        drop(in_flight);
         authenticated(review)
     }
 }
 
 /// Counts a running review, also if it is cancelled.
-struct UnderWay<'a>(&'a Api);
+struct InFlight<'a>(&'a Api);
 
-impl<'a> UnderWay<'a> {
+impl<'a> InFlight<'a> {
     fn enter(api: &'a Api) -> Self {
-        let count = api.under_way.fetch_add(1, Ordering::Relaxed) + 1;
-        api.most_under_way.fetch_max(count, Ordering::Relaxed);
+        let count = api.in_flight.fetch_add(1, Ordering::Relaxed) + 1;
+        api.most_in_flight.fetch_max(count, Ordering::Relaxed);
         Self(api)
     }
 }
 
-impl Drop for UnderWay<'_> {
+impl Drop for InFlight<'_> {
     fn drop(&mut self) {
-        self.0.under_way.fetch_sub(1, Ordering::Relaxed);
+        self.0.in_flight.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
@@ -147,8 +147,8 @@ async fn ten_thousand_sidecars_at_once_need_one_review_each() {
     let api = Arc::new(Api::new(10_000, Duration::from_millis(20)));
     herd(&api, 10_000).await;
     assert_eq!(api.reviews.load(Ordering::Relaxed), 10_000, "no retry storm");
-    let most = api.most_under_way.load(Ordering::Relaxed);
-    assert!((1..=128).contains(&most), "{most} reviews at once");
+    let max = api.most_in_flight.load(Ordering::Relaxed);
+    assert!((1..=128).contains(&max), "{max} reviews at once");
 }
 
 #[tokio::test(start_paused = true)]

@@ -114,7 +114,7 @@ impl Round {
     ) -> bool {
         let is_expected = self.forget(stream, sidecar_version);
         let took = now - self.phase_started;
-        if is_expected && self.slowest.as_ref().is_none_or(|(_, most)| took > *most) {
+        if is_expected && self.slowest.as_ref().is_none_or(|(_, max)| took > *max) {
             self.slowest = Some((host.clone(), took));
         }
         is_expected

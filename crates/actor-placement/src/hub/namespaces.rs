@@ -15,7 +15,7 @@ use crate::metrics::{NamespaceDrains, NamespaceGauges, gauge};
 
 /// Maximum number of namespaces, which is as many as Kubernetes supports. A limit is needed because without mTLS any
 /// client can make up new ones.
-const MOST: usize = 10_000;
+const MAX_NAMESPACES: usize = 10_000;
 
 /// Whether a panic in a state machine is caught, so that it ends only that namespace's streams. This is so in release
 /// builds and unit tests. Other debug builds let the panic through, so that simulations fail.
@@ -96,7 +96,7 @@ impl Namespaces {
 
     /// Fails if the maximum number of namespaces has been reached.
     pub fn find_room(&self) -> Result<(), Excess> {
-        Excess::check("namespaces", self.all.len() + 1, MOST)
+        Excess::check("namespaces", self.all.len() + 1, MAX_NAMESPACES)
     }
 
     pub fn names(&self) -> Vec<Arc<str>> {

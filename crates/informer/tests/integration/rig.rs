@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use informer::{Collection, Counts, Event, Health, Informer, Key, State};
+use informer::{Collection, Counts, Event, Informer, Key, State, WatchHealth};
 use kube::api::ApiResource;
 use kube::core::GroupVersionKind;
 use parking_lot::Mutex;
@@ -43,7 +43,7 @@ pub struct Rig {
     pub server: ApiServer,
     pub seen: Arc<Mutex<Seen>>,
     pub counts: Arc<Counts>,
-    pub health: watch::Receiver<Health>,
+    pub health: watch::Receiver<WatchHealth>,
     pub begun: Instant,
     pub stop: CancellationToken,
     pub tasks: JoinSet<()>,

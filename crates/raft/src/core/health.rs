@@ -4,7 +4,7 @@ use std::fmt;
 
 /// The health of a member, ordered from best to worst. The same values classify the faults of its store.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Health {
+pub enum StoreHealth {
     /// No fault is known.
     #[default]
     Sound,
@@ -22,7 +22,7 @@ pub enum Health {
     Replaced,
 }
 
-impl Health {
+impl StoreHealth {
     /// All values, from best to worst.
     pub const ALL: [Self; 7] =
         [Self::Sound, Self::Torn, Self::Full, Self::Unavailable, Self::Damaged, Self::LostEntries, Self::Replaced];
@@ -61,7 +61,7 @@ impl Health {
         }
     }
 
-    /// The reverse of [`Health::name`].
+    /// The reverse of [`StoreHealth::name`].
     pub fn named(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|health| health.name() == name)
     }
@@ -71,7 +71,7 @@ impl Health {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fault {
     /// The kind of fault, expressed as the health that results from it.
-    pub health: Health,
+    pub health: StoreHealth,
     /// What was found and where, in words for the user.
     pub what: String,
 }
@@ -80,7 +80,7 @@ impl Fault {
     /// Parses the output of `Display`, which is `health: description`.
     pub fn parse(text: &str) -> Option<Self> {
         let (name, what) = text.split_once(": ")?;
-        Some(Self { health: Health::named(name)?, what: what.to_owned() })
+        Some(Self { health: StoreHealth::named(name)?, what: what.to_owned() })
     }
 }
 

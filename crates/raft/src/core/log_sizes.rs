@@ -18,7 +18,7 @@ pub struct LogLimits {
     /// Bytes of log to keep although the last snapshot covers them, for followers that lag slightly.
     pub keep: u64,
     /// Maximum size of the log, in bytes, up to which a leader also keeps every entry that a reachable follower lacks.
-    pub most: u64,
+    pub max: u64,
 }
 
 /// The end of a range of entries. `total` is the cumulative size in bytes of all entries up to `index`.
@@ -79,7 +79,7 @@ impl LogSizes {
         let unneeded = needed.map_or(Some(snapshot), |first| first.checked_sub(1));
         let wanted = self.last_within(self.total_at(snapshot).saturating_sub(self.limits.keep));
         let wanted = wanted.max(snapshot.checked_sub(KEEP_ENTRIES)).min(unneeded);
-        let forced = self.last_within(self.total().saturating_sub(self.limits.most));
+        let forced = self.last_within(self.total().saturating_sub(self.limits.max));
         let forced = forced.max(self.marks.back().and_then(|last| last.index.checked_sub(MAX_ENTRIES)));
         let at_once = self.last_within(self.purged + MAX_PURGE).or(self.marks.front().map(|mark| mark.index));
         wanted.max(forced).min(Some(snapshot)).min(at_once)
@@ -110,8 +110,8 @@ mod tests {
     use super::*;
 
     /// The entries 1 to 100.
-    fn log(each: u64, keep: u64, most: u64) -> LogSizes {
-        let mut sizes = LogSizes::new(LogLimits { keep, most });
+    fn log(each: u64, keep: u64, max: u64) -> LogSizes {
+        let mut sizes = LogSizes::new(LogLimits { keep, max });
         (1..=100).for_each(|index| sizes.add(index, each));
         sizes
     }
@@ -135,7 +135,7 @@ mod tests {
 
     #[test]
     fn many_small_entries_are_purged_before_their_bytes_count() {
-        let mut sizes = LogSizes::new(LogLimits { keep: 1 << 30, most: 1 << 30 });
+        let mut sizes = LogSizes::new(LogLimits { keep: 1 << 30, max: 1 << 30 });
         (1..=600_000).for_each(|index| sizes.add(index, 10));
         assert_eq!(sizes.last_to_purge(590_000, None), Some(570_000));
         assert_eq!(sizes.last_to_purge(590_000, Some(1)), Some(100_000));

@@ -22,7 +22,7 @@ mod torn_write;
 pub use batching::{BatchDelay, Progress};
 pub use bootstrap::{Answer, ClusterView, Step, Wait, next_step};
 pub use force_new_cluster::{OldCluster, old_cluster};
-pub use health::{Fault, Health};
+pub use health::{Fault, StoreHealth};
 pub use history::History;
 pub use leader_lease::{Acknowledgements, Moment};
 pub use lineage::Lineage;

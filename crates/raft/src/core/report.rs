@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::fmt;
 
-use super::Health;
+use super::StoreHealth;
 use crate::types::{ClusterId, LogId};
 
 /// A summary of the data in a store.
@@ -48,7 +48,7 @@ pub struct Report {
     /// The member's role at the time of the report.
     pub role: Role,
     /// The worst fault of the member's store.
-    pub health: Health,
+    pub health: StoreHealth,
     /// The cluster that the member's store belongs to.
     pub cluster: Option<ClusterId>,
     /// The data in the store. `None` if the member does not answer, runs an earlier release, or has not yet inspected a
@@ -100,7 +100,7 @@ pub fn best_store(reports: &[Report]) -> Option<&Report> {
 
 #[cfg(test)]
 mod tests {
-    use super::Health::{Damaged, Replaced, Sound, Torn};
+    use super::StoreHealth::{Damaged, Replaced, Sound, Torn};
     use super::*;
     use crate::transport::codec::id_of;
 

@@ -14,7 +14,7 @@ use runtime::{BoxError, CancellationToken};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::core::Health;
+use crate::core::StoreHealth;
 use crate::election::liveness::Liveness;
 use crate::log::store::Store;
 use crate::membership::local_node::LocalNode;
@@ -103,7 +103,9 @@ impl LeadershipTask {
             && owner.name != self.local.member.name
             && self.local.addresses.lists(&owner.name)
         {
-            self.store.condemn(Health::LostEntries, format!("this log was copied from member {}", owner.name)).await;
+            self.store
+                .condemn(StoreHealth::LostEntries, format!("this log was copied from member {}", owner.name))
+                .await;
         }
     }
 

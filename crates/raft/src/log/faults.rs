@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use crate::core::{Fault, Health};
+use crate::core::{Fault, StoreHealth};
 
 /// How `EIO` and `EROFS` appear in `Display` and `Debug` output. They are matched as text, because libraries pass on
 /// nothing else. `EROFS` counts because ext4 becomes read-only after a failed write of its journal.
@@ -17,16 +17,16 @@ const DISK_ERRORS: [&str; 4] = ["(os error 5)", "Os { code: 5,", "(os error 30)"
 /// The known faults of a store. Only the first of each kind is kept, since later ones may be its consequences. Clones
 /// share the same set.
 #[derive(Clone, Debug, Default)]
-pub struct Faults(Arc<Mutex<BTreeMap<Health, String>>>);
+pub struct Faults(Arc<Mutex<BTreeMap<StoreHealth, String>>>);
 
 impl Faults {
     /// Classifies an I/O error on one of the store's files. Returns `None` for an error that shows no fault of the
     /// store, such as a missing permission.
-    pub fn kind_of(error: &io::Error) -> Option<Health> {
+    pub fn kind_of(error: &io::Error) -> Option<StoreHealth> {
         match error.kind() {
-            ErrorKind::StorageFull | ErrorKind::QuotaExceeded => Some(Health::Full),
-            _ if DISK_ERRORS.iter().any(|text| error.to_string().contains(text)) => Some(Health::Unavailable),
-            ErrorKind::InvalidData | ErrorKind::UnexpectedEof | ErrorKind::NotFound => Some(Health::Damaged),
+            ErrorKind::StorageFull | ErrorKind::QuotaExceeded => Some(StoreHealth::Full),
+            _ if DISK_ERRORS.iter().any(|text| error.to_string().contains(text)) => Some(StoreHealth::Unavailable),
+            ErrorKind::InvalidData | ErrorKind::UnexpectedEof | ErrorKind::NotFound => Some(StoreHealth::Damaged),
             _ => None,
         }
     }
@@ -38,7 +38,7 @@ impl Faults {
 
     /// Notes that a file has wrong content.
     pub fn damaged(&self, what: String) {
-        self.found(Fault { health: Health::Damaged, what });
+        self.found(Fault { health: StoreHealth::Damaged, what });
     }
 
     /// Notes an error of a file of the store, if it [means a fault](Faults::kind_of).
@@ -59,23 +59,26 @@ impl Faults {
     }
 
     /// Clears the fault of this kind, and returns whether there was one.
-    pub(crate) fn forget(&self, kind: Health) -> bool {
+    pub(crate) fn forget(&self, kind: StoreHealth) -> bool {
         self.0.lock().remove(&kind).is_some()
     }
 
     /// Whether a fault of this kind is recorded.
-    pub fn has(&self, kind: Health) -> bool {
+    pub fn has(&self, kind: StoreHealth) -> bool {
         self.0.lock().contains_key(&kind)
     }
 
-    pub(crate) fn health(&self, is_open: bool) -> Health {
-        Health::of(self.0.lock().keys().copied(), is_open)
+    pub(crate) fn health(&self, is_open: bool) -> StoreHealth {
+        StoreHealth::of(self.0.lock().keys().copied(), is_open)
     }
 
     /// Returns the worst recorded fault. `Torn` is left out, because a store keeps working with it.
     pub fn worst(&self) -> Option<Fault> {
         let faults = self.0.lock();
-        faults.range(Health::Full..).next_back().map(|(health, what)| Fault { health: *health, what: what.clone() })
+        faults
+            .range(StoreHealth::Full..)
+            .next_back()
+            .map(|(health, what)| Fault { health: *health, what: what.clone() })
     }
 
     /// Why the store needs a repair, if it does.
@@ -92,13 +95,17 @@ mod tests {
     fn only_wrong_content_is_damage() {
         let (faults, eio) = (Faults::default(), io::Error::from_raw_os_error(5));
         for (error, if_closed, if_open) in [
-            (ErrorKind::PermissionDenied.into(), Health::Sound, Health::Sound),
-            (ErrorKind::StorageFull.into(), Health::Full, Health::Sound),
-            (io::Error::from_raw_os_error(30), Health::Unavailable, Health::Unavailable),
-            (io::Error::new(ErrorKind::InvalidData, format!("{eio:?}")), Health::Unavailable, Health::Unavailable),
-            (io::Error::new(ErrorKind::InvalidData, eio), Health::Unavailable, Health::Unavailable),
-            (io::Error::new(ErrorKind::InvalidData, "first"), Health::Damaged, Health::Damaged),
-            (ErrorKind::UnexpectedEof.into(), Health::Damaged, Health::Damaged),
+            (ErrorKind::PermissionDenied.into(), StoreHealth::Sound, StoreHealth::Sound),
+            (ErrorKind::StorageFull.into(), StoreHealth::Full, StoreHealth::Sound),
+            (io::Error::from_raw_os_error(30), StoreHealth::Unavailable, StoreHealth::Unavailable),
+            (
+                io::Error::new(ErrorKind::InvalidData, format!("{eio:?}")),
+                StoreHealth::Unavailable,
+                StoreHealth::Unavailable,
+            ),
+            (io::Error::new(ErrorKind::InvalidData, eio), StoreHealth::Unavailable, StoreHealth::Unavailable),
+            (io::Error::new(ErrorKind::InvalidData, "first"), StoreHealth::Damaged, StoreHealth::Damaged),
+            (ErrorKind::UnexpectedEof.into(), StoreHealth::Damaged, StoreHealth::Damaged),
         ] {
             faults.note(&error);
             assert_eq!([faults.health(false), faults.health(true)], [if_closed, if_open], "{error}");

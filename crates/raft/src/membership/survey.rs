@@ -3,14 +3,14 @@
 use futures::future::join_all;
 use proto::raft::v1::{self as wire, ProbeReply};
 
-use crate::core::{Health, Lineage, Report, Role};
+use crate::core::{Lineage, Report, Role, StoreHealth};
 use crate::node::Node;
 use crate::transport::codec;
 use crate::types::{ClusterId, Member};
 
 impl Node {
     /// The health of this member.
-    pub fn health(&self) -> Health {
+    pub fn health(&self) -> StoreHealth {
         self.store().health()
     }
 
@@ -33,9 +33,10 @@ impl Node {
         let has_failed = |leader: &wire::Member| answers().any(|other| other.name == leader.name && !other.leads);
         let report = |(name, state): &(String, Option<ProbeReply>)| {
             let Some(state) = state else { return Report { name: name.clone(), ..Report::default() } };
-            let health = Health::named(&state.health).or(state.damaged.then_some(Health::Damaged)).unwrap_or_default();
+            let health =
+                StoreHealth::named(&state.health).or(state.damaged.then_some(StoreHealth::Damaged)).unwrap_or_default();
             let (cluster, holdings) = (cluster_of(state), state.holdings.as_ref().map(codec::read_holdings));
-            let is_outdated = health == Health::Replaced
+            let is_outdated = health == StoreHealth::Replaced
                 || cluster.is_some_and(|cluster| answers().any(|other| has_replaced(other, cluster)));
             Report {
                 name: name.clone(),

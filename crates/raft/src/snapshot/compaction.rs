@@ -35,7 +35,7 @@ impl Compaction {
             let applied = metrics.last_applied.map_or(0, |id| id.index);
             let may_begin = !self.node.postpones_checkpoints();
             let is_due = may_begin && self.state.is_due();
-            let is_long = may_begin && store.log_bytes(snapshot, applied) > self.state.log_limit(self.limits.most);
+            let is_long = may_begin && store.log_bytes(snapshot, applied) > self.state.log_limit(self.limits.max);
             // Triggers fail only if Raft has stopped, and the task that runs this one reports why.
             if is_long || (is_due && store.format() > 1) {
                 drop(self.node.raft().trigger().snapshot().await);

@@ -35,8 +35,8 @@ pub trait Checkpoints: Send + Sync {
     fn grown(&self) -> BoxFuture<'_, ()>;
     /// Whether the unsaved changes exceed `UNSAVED_DUE`, and no checkpoint is in progress.
     fn is_due(&self) -> bool;
-    /// Returns after how many bytes of log a snapshot should be taken. From format 2 on, `most` caps the result.
-    fn log_limit(&self, most: u64) -> u64;
+    /// Returns after how many bytes of log a snapshot should be taken. From format 2 on, `max` caps the result.
+    fn log_limit(&self, max: u64) -> u64;
     /// Waits for any checkpoint in progress, and writes another one if the unsaved changes still exceed `UNSAVED_DUE`.
     fn free_memory(&self) -> BoxFuture<'_, Result<(), StorageError>>;
     /// Waits for any checkpoint in progress, and then writes a checkpoint, or a snapshot in format 1.
@@ -146,9 +146,9 @@ impl<D: Durable> OnDisk<D> {
         &self,
         write: impl FnOnce(&Self) -> Result<T, StorageError> + Send + 'static,
     ) -> Result<T, StorageError> {
-        let (turn, this) = (self.writing.clone().lock_owned().await, self.clone());
+        let (guard, this) = (self.writing.clone().lock_owned().await, self.clone());
         let write = move || {
-            let _turn = turn;
+            let _guard = guard;
             write(&this)
         };
         self.machine.compute(write).await
@@ -306,9 +306,9 @@ impl<D: Durable> Checkpoints for OnDisk<D> {
         self.machine.with(|state| state.unsaved()) > UNSAVED_DUE && self.writing.try_lock().is_ok()
     }
 
-    fn log_limit(&self, most: u64) -> u64 {
+    fn log_limit(&self, max: u64) -> u64 {
         let in_format_1 = LOG_DUE_IN_FORMAT_1.max(self.snapshot_bytes.load(Ordering::Relaxed));
-        if self.machine.store.format() == 1 { in_format_1 } else { LOG_DUE.min(most) }
+        if self.machine.store.format() == 1 { in_format_1 } else { LOG_DUE.min(max) }
     }
 
     fn free_memory(&self) -> BoxFuture<'_, Result<(), StorageError>> {

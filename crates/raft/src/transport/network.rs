@@ -10,7 +10,7 @@ use proto::raft::v1::{self as wire, reply, request};
 use tonic::Status;
 
 use crate::LEADER_LEASE;
-use crate::core::{Health, Lineage};
+use crate::core::{Lineage, StoreHealth};
 use crate::election::liveness::Liveness;
 use crate::log::store::Store;
 use crate::membership::local_node::LocalNode;
@@ -137,7 +137,7 @@ impl Peers {
         let (ours, theirs) = (self.store.lineage(), Lineage::parse(replaced));
         if ours.gives_way(own, other, &theirs) && self.store.is_blank().await.is_ok_and(|is_blank| !is_blank) {
             self.store
-                .condemn(Health::Replaced, format!("the new cluster {other} has replaced its cluster {own}"))
+                .condemn(StoreHealth::Replaced, format!("the new cluster {other} has replaced its cluster {own}"))
                 .await;
         } else if own == other
             && !theirs.clusters().iter().all(|cluster| ours.has(*cluster))

@@ -19,7 +19,7 @@ use tokio::sync::RwLockReadGuard;
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::core::{Health, History, Holdings};
+use crate::core::{History, Holdings, StoreHealth};
 use crate::election::liveness::Liveness;
 use crate::election::write_gate::WriteGate;
 use crate::log::append::completes_log;
@@ -218,7 +218,7 @@ impl PeerService {
         }
         let what = format!("the leader lacks the acknowledged entries up to {index}, which this store has");
         if !sender.lacks_quorum {
-            self.store.condemn(Health::Replaced, what.clone()).await;
+            self.store.condemn(StoreHealth::Replaced, what.clone()).await;
         }
         Err(Status::failed_precondition(what))
     }
@@ -248,7 +248,7 @@ impl PeerService {
                 if is_heartbeat {
                     let cause = "the volume was restored from an older copy, or lost data";
                     let what = format!("the log lacks entry {}, which it once had: {cause}", log_id.index);
-                    self.store.condemn(Health::LostEntries, what).await;
+                    self.store.condemn(StoreHealth::LostEntries, what).await;
                 }
                 Appended::Conflict
             }

@@ -101,7 +101,7 @@ async fn a_member_that_gets_a_snapshot_for_long_under_load_needs_no_second_one()
 
 #[tokio::test(start_paused = true)]
 async fn a_leader_keeps_no_more_than_its_limit_for_a_member() {
-    let (site, mut members) = Site::in_format_2(LogLimits { keep: 0, most: 2000 }).await;
+    let (site, mut members) = Site::in_format_2(LogLimits { keep: 0, max: 2000 }).await;
     site.leave_behind(&mut members, 60).await;
     members.push(site.start(2).await);
     let longest = load(&members[0], 12).await;

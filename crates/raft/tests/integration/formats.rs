@@ -14,7 +14,7 @@ use crate::journal::{Journal, RAISE, SHORT, Volume, reopened};
 use crate::support::{Net, Records, Running, blank, leader, let_pass, options, until, whole};
 
 /// Purges nothing.
-const LONG: LogLimits = LogLimits { keep: u64::MAX, most: u64::MAX };
+const LONG: LogLimits = LogLimits { keep: u64::MAX, max: u64::MAX };
 
 fn file() -> (TempDir, PathBuf) {
     let folder = tempfile::tempdir().expect("a folder");

@@ -14,7 +14,7 @@ use crate::support::{Net, Running, until};
 /// The record that raises the format.
 pub const RAISE: &str = "format 2";
 /// Keeps no entry that no member needs.
-pub const SHORT: LogLimits = LogLimits { keep: 0, most: u64::MAX };
+pub const SHORT: LogLimits = LogLimits { keep: 0, max: u64::MAX };
 
 #[derive(Clone)]
 pub struct Checkpoint {

@@ -133,7 +133,7 @@ async fn a_member_with_the_old_history_is_never_elected_and_as_an_old_leader_sto
         site.net.mend();
         let_pass(Duration::from_secs(8)).await;
         assert!(!left.leads() && !members[0].leads());
-        assert_eq!(members[0].node.health(), raft::Health::Sound);
+        assert_eq!(members[0].node.health(), raft::StoreHealth::Sound);
 
         let runs = members[0].node.member().name.clone();
         let absent = others.into_iter().find(|at| THREE[*at] != runs).expect("one of the two");

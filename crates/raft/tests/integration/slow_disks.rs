@@ -15,13 +15,13 @@ use crate::support::{Running, let_pass, until};
 #[tokio::test(start_paused = true)]
 async fn writes_go_on_under_the_same_leader_while_disks_are_slow() {
     let sync = Duration::from_millis(1400);
-    for (slow, most) in [(0..1, sync / 10), (1..2, sync / 10), (0..3, 3 * sync)] {
+    for (slow, max) in [(0..1, sync / 10), (1..2, sync / 10), (0..3, 3 * sync)] {
         let (site, members) = Site::in_format_2(SHORT).await;
         let mut leadership = members[0].node.leadership();
         leadership.mark_unchanged();
         site.disks[slow.clone()].iter().for_each(|disk| disk.harm(Some(Harm::Slow(sync))));
         for _ in 0..40 {
-            tokio::time::timeout(most, members[0].write("1")).await.unwrap_or_else(|_| panic!("{slow:?} are slow"));
+            tokio::time::timeout(max, members[0].write("1")).await.unwrap_or_else(|_| panic!("{slow:?} are slow"));
             let_pass(sync / 4).await;
         }
         assert!(!leadership.has_changed().expect("it runs"), "{slow:?} are slow");

@@ -61,7 +61,7 @@ impl AppIds {
         let count = |namespaces: &Namespaces| namespaces.values().map(Vec::len).sum::<usize>();
         let own = self.origins.get(&address).map_or(0, count) + 1;
         let largest = self.origins.iter().map(|(address, namespaces)| (count(namespaces), *address)).max();
-        let other = largest.filter(|(most, _)| *most > own).map(|(_, other)| other);
+        let other = largest.filter(|(max, _)| *max > own).map(|(_, other)| other);
         let namespaces = self.origins.get_mut(&other.unwrap_or(address))?;
         let own = if other.is_some() { 0 } else { namespaces.get(namespace).map_or(0, Vec::len) + 1 };
         let (largest, app_ids) = namespaces.iter_mut().max_by_key(|(_, app_ids)| app_ids.len())?;

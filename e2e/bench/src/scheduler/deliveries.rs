@@ -23,7 +23,7 @@ const LEAD: Duration = Duration::from_secs(5);
 /// How long jobs are observed at least after a replica has stopped. Sidecars get the list without it after 2 s.
 const LEAST: Duration = Duration::from_secs(5);
 /// How long they are observed at most. Upstream notices the loss of a replica after 20 s.
-const MOST: Duration = Duration::from_secs(40);
+const MAX_TIME: Duration = Duration::from_secs(40);
 
 /// Results of one side. What was not measured is `None`. Times are in seconds.
 #[derive(Debug, Clone, Copy, Default)]
@@ -118,7 +118,7 @@ impl Steady {
             let last = self.delays().into_iter().max().unwrap_or_default();
             longest = longest.max(last);
             let is_over = last < PERIOD && started.elapsed() > LEAST;
-            if is_over || started.elapsed() > MOST {
+            if is_over || started.elapsed() > MAX_TIME {
                 return longest.as_secs_f64();
             }
         }

@@ -109,13 +109,13 @@ impl Replicas {
 
     /// The most changes of the leader that a replica has seen.
     pub fn leader_changes(&self) -> Result<usize> {
-        let mut most = 0;
+        let mut max = 0;
         for server in &self.servers {
             let page = http::get("127.0.0.1", server.ports.metrics, "/metrics")?.body;
             let count = page.lines().find_map(|line| line.strip_prefix("etcd_server_leader_changes_seen_total "));
-            most = most.max(count.context("the changes of the leader have no metric")?.parse()?);
+            max = max.max(count.context("the changes of the leader have no metric")?.parse()?);
         }
-        Ok(most)
+        Ok(max)
     }
 
     /// Kills the replica that leads the store.

@@ -65,14 +65,14 @@ pub struct Limits {
     /// How long a sidecar may leave a message unread while the memory exceeds `tolerated`.
     pub read_limit: Duration,
     /// Hard limit in bytes. Above this, every connection with an unread message is closed at once.
-    pub most: usize,
+    pub max: usize,
 }
 
 impl Default for Limits {
     /// Sidecars that keep reading hold only the versions of the last few seconds, so these limits are meant for stalled
     /// ones.
     fn default() -> Self {
-        Self { tolerated: 64 << 20, read_limit: Duration::from_secs(30), most: 512 << 20 }
+        Self { tolerated: 64 << 20, read_limit: Duration::from_secs(30), max: 512 << 20 }
     }
 }
 
@@ -81,7 +81,7 @@ impl Limits {
     pub fn time_to_read(&self, bytes: usize) -> Option<Duration> {
         if bytes <= self.tolerated {
             None
-        } else if bytes <= self.most {
+        } else if bytes <= self.max {
             Some(self.read_limit)
         } else {
             Some(Duration::ZERO)
@@ -135,7 +135,7 @@ mod tests {
 
     #[test]
     fn the_more_memory_is_needed_the_less_time_there_is_to_read() {
-        let limits = Limits { tolerated: 10, read_limit: Duration::from_secs(30), most: 20 };
+        let limits = Limits { tolerated: 10, read_limit: Duration::from_secs(30), max: 20 };
         let times = [0, 10, 11, 20, 21].map(|bytes| limits.time_to_read(bytes).map(|time| time.as_secs()));
         assert_eq!(times, [None, None, Some(30), Some(30), Some(0)]);
     }

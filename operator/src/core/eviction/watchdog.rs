@@ -150,19 +150,19 @@ pub struct Candidate {
 
 /// Sorts the candidates for eviction: round robin over the namespaces, and youngest first within each. So a replacement
 /// that also lacks its sidecar is evicted before further old pods are.
-pub fn in_turn(mut candidates: Vec<Candidate>) -> Vec<Candidate> {
+pub fn interleaved(mut candidates: Vec<Candidate>) -> Vec<Candidate> {
     candidates.sort_by(|a, b| (&a.namespace, b.created, &a.name).cmp(&(&b.namespace, a.created, &b.name)));
-    let mut turns = BTreeMap::<String, usize>::new();
-    let mut in_turn: Vec<(usize, Candidate)> = candidates
+    let mut counts = BTreeMap::<String, usize>::new();
+    let mut interleaved: Vec<(usize, Candidate)> = candidates
         .into_iter()
         .map(|candidate| {
-            let turn = turns.entry(candidate.namespace.clone()).or_default();
-            *turn += 1;
-            (*turn, candidate)
+            let position = counts.entry(candidate.namespace.clone()).or_default();
+            *position += 1;
+            (*position, candidate)
         })
         .collect();
-    in_turn.sort_by_key(|(turn, _)| *turn);
-    in_turn.into_iter().map(|(_, candidate)| candidate).collect()
+    interleaved.sort_by_key(|(position, _)| *position);
+    interleaved.into_iter().map(|(_, candidate)| candidate).collect()
 }
 
 /// The minimum time between two evictions at a rate of `per_minute`. `None`, which means no limit, if the rate is 0 or
@@ -306,7 +306,7 @@ mod tests {
             created,
         };
         let many = (0..3).map(|n| candidate("a", n)).chain([candidate("b", 9)]).collect();
-        let order: Vec<_> = in_turn(many).into_iter().map(|c| (c.namespace, c.created)).collect();
+        let order: Vec<_> = interleaved(many).into_iter().map(|c| (c.namespace, c.created)).collect();
         let expected = [("a", 2), ("b", 9), ("a", 1), ("a", 0)];
         assert_eq!(order, expected.map(|(namespace, created)| (namespace.to_owned(), created)));
     }

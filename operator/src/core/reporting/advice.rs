@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use super::apps::Apps;
 
 /// Max warnings of one rule for a resource, and max Secrets that are looked up for it.
-const MOST: usize = 8;
+const MAX_WARNINGS: usize = 8;
 
 /// An AdmissionReview whose objects are not parsed yet.
 #[derive(Default, Deserialize)]
@@ -73,7 +73,7 @@ impl Applied {
 
     /// The names of the first few Secrets that the resource refers to, for the caller to look up.
     pub fn secrets(&self) -> Vec<String> {
-        self.inventory().wanted_secrets().into_iter().map(|(_, name)| name).take(MOST).collect()
+        self.inventory().wanted_secrets().into_iter().map(|(_, name)| name).take(MAX_WARNINGS).collect()
     }
 
     /// Warnings about the references to the Secrets named in `missing`.
@@ -123,6 +123,6 @@ impl Applied {
                 (format!("{} yet", finding.problem), format!("unless you apply it next, {}", finding.fix));
             Finding { problem, fix, ..finding }.summary()
         };
-        own.take(MOST).map(warning).collect()
+        own.take(MAX_WARNINGS).map(warning).collect()
     }
 }

@@ -118,9 +118,9 @@ impl StatusQueue {
 
     fn find(&self, now: Uptime) -> Option<(Namespace, Urgency)> {
         let after_last = self.namespaces.range((self.last.as_ref().map_or(Unbounded, Excluded), Unbounded));
-        let mut in_turn = after_last.chain(&self.namespaces).filter(|(_, pending)| pending.not_before <= now);
+        let mut interleaved = after_last.chain(&self.namespaces).filter(|(_, pending)| pending.not_before <= now);
         let counts = (self.next_count <= now).then_some(Urgency::Count);
-        in_turn.find_map(|(namespace, pending)| {
+        interleaved.find_map(|(namespace, pending)| {
             let is_due = |urgency: &Urgency| pending.writes[*urgency as usize].front().is_some_and(|w| w.due <= now);
             let urgency = [Urgency::Condition, Urgency::First].into_iter().chain(counts).find(is_due)?;
             Some((namespace.clone(), urgency))

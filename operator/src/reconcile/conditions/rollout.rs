@@ -22,30 +22,30 @@ pub struct Rollout {
     client: Client,
     replicas: Collection,
     checked_at: Option<Instant>,
-    is_under_way: bool,
+    is_in_progress: bool,
 }
 
 impl Rollout {
     pub fn new(client: Client, namespace: &Namespace) -> Self {
         let pods = Collection::new(&ApiResource::erase::<Pod>(&())).in_namespace(Some(namespace.as_str()));
         let replicas = pods.with_labels("app=dapr-operator").with_fields("status.phase=Running").metadata_only();
-        Self { client, replicas, checked_at: None, is_under_way: false }
+        Self { client, replicas, checked_at: None, is_in_progress: false }
     }
 
     /// Whether the operator's running pods come from more than one pod template. If the pods cannot be listed, returns
     /// the previous result.
-    pub async fn is_under_way(&mut self) -> bool {
+    pub async fn is_in_progress(&mut self) -> bool {
         if self.checked_at.is_none_or(|at| at.elapsed() >= HOLDS_FOR) {
             if let Ok(Ok(templates)) = timeout(LIST_TIMEOUT, list(&self.client, &self.replicas, template)).await {
-                let is_under_way = BTreeSet::from_iter(templates).len() > 1;
-                if is_under_way && !self.is_under_way {
+                let is_in_progress = BTreeSet::from_iter(templates).len() > 1;
+                if is_in_progress && !self.is_in_progress {
                     tracing::info!("the operator is being replaced, writing no status of resources until that is done");
                 }
-                self.is_under_way = is_under_way;
+                self.is_in_progress = is_in_progress;
             }
             self.checked_at = Some(Instant::now());
         }
-        self.is_under_way
+        self.is_in_progress
     }
 }
 

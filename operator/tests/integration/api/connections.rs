@@ -131,7 +131,7 @@ async fn a_request_that_is_too_large_is_refused_and_its_connection_goes_on() {
 
 #[tokio::test]
 async fn a_sidecar_that_does_not_read_is_disconnected_before_old_versions_fill_the_memory() {
-    const LIMITS: Limits = Limits { tolerated: 4 << 20, read_limit: Duration::ZERO, most: usize::MAX };
+    const LIMITS: Limits = Limits { tolerated: 4 << 20, read_limit: Duration::ZERO, max: usize::MAX };
     let rig = Rig::synced().await;
     let (mut silent, mut reader) = (rig.channel("spiffe://public/ns/fuse/silent"), rig.sidecar("reader"));
     let mut stream = stream!(reader, component_update, ComponentUpdateRequest);

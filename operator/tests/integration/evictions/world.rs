@@ -251,8 +251,8 @@ impl World {
         AbsenceList { absences: self.pods.iter().filter_map(absence).collect(), returned: known, connected_namespaces }
     }
 
-    fn delete(&mut self, app: usize, most: usize) {
-        for pod in self.pods.extract_if(.., |pod| pod.app == app).take(most) {
+    fn delete(&mut self, app: usize, max: usize) {
+        for pod in self.pods.extract_if(.., |pod| pod.app == app).take(max) {
             self.cluster.delete("pods", NAMESPACES[app], &pod.name());
         }
     }

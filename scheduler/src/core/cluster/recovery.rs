@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use raft::core::{Report, Role, best_store};
-use raft::{ClusterId, Health};
+use raft::{ClusterId, StoreHealth};
 
 /// How long there must have been no leader before a new cluster may be started. A normal election takes less. A damaged
 /// replica that is the only one does not wait.
@@ -64,8 +64,8 @@ impl Situation<'_> {
         let is_foreign = |it: &&Report| me.cluster.is_some() && it.cluster != me.cluster;
         let is_sound_voter = |it: &Report| !it.health.needs_repair() && matches!(it.role, Role::Leads | Role::Follows);
         match (me.health, leaders().find(is_foreign), leaders().next()) {
-            (Health::Full, ..) => Step::Refuse("the volume is full: free or enlarge it".into()),
-            (Health::Unavailable, ..) => Step::Hindered(format!("the disk reports errors: {REMOUNT}")),
+            (StoreHealth::Full, ..) => Step::Refuse("the volume is full: free or enlarge it".into()),
+            (StoreHealth::Unavailable, ..) => Step::Hindered(format!("the disk reports errors: {REMOUNT}")),
             (_, Some(other), _) if is_sound_voter(me) => self.beside(other),
             _ if is_sound_voter(me) => Step::Done,
             (health, ..) if self.is_alone && health.needs_repair() => bootstrap(me),
@@ -77,7 +77,7 @@ impl Situation<'_> {
                 _ => Step::Hindered(format!("the stores of all voters are damaged: {}", start_on(leader))),
             },
             (health, None, _) if !health.needs_repair() => Step::Wait("this replica gets the jobs".into()),
-            (_, _, Some(leader)) if self.new_cluster && me.health == Health::Replaced => Step::Refuse(format!(
+            (_, _, Some(leader)) if self.new_cluster && me.health == StoreHealth::Replaced => Step::Refuse(format!(
                 "{} leads: rejoin without `--new-cluster`, and then restore the jobs of this store",
                 leader.name
             )),
@@ -108,7 +108,7 @@ impl Situation<'_> {
         }
         if let Some(Report { name, health, .. }) = self.reports.iter().find(|it| it.health.may_pass()) {
             let remedy =
-                if *health == Health::Full { "enlarge it" } else { "delete that pod but keep its volume claim" };
+                if *health == StoreHealth::Full { "enlarge it" } else { "delete that pod but keep its volume claim" };
             return Step::Hindered(format!(
                 "no replica leads, and the volume of {name} is {}: {remedy}. As a last resort, give it up with \
                  `--new-cluster --accept-loss`",
@@ -179,12 +179,12 @@ mod tests {
     /// All states of a replica without a leader whose disk works.
     fn states(name: &str) -> Vec<Report> {
         let mut all = vec![Report { name: name.into(), ..Report::default() }];
-        for health in Health::ALL.into_iter().filter(|health| !health.may_pass()) {
+        for health in StoreHealth::ALL.into_iter().filter(|health| !health.may_pass()) {
             for (last, missing) in [(None, 0), (Some(5), 0), (Some(9), 0), (Some(9), 2)] {
                 let last = last.map(|index| LogId::new(raft::Vote::new(raft::Term(1), 1).leader_id, index));
                 let role = if health.needs_repair() { Role::Closed } else { Role::Waits };
                 let (holdings, is_outdated) =
-                    (Some(Holdings { cluster: None, last, missing }), health == Health::Replaced);
+                    (Some(Holdings { cluster: None, last, missing }), health == StoreHealth::Replaced);
                 all.push(Report { name: name.into(), role, health, holdings, is_outdated, ..Report::default() });
             }
         }
@@ -212,7 +212,8 @@ mod tests {
 
     #[test]
     fn no_store_is_called_better_than_one_with_another_history() {
-        let last_of = |name: &str| states(name).into_iter().rfind(|it| it.health == Health::Sound).expect("a state");
+        let last_of =
+            |name: &str| states(name).into_iter().rfind(|it| it.health == StoreHealth::Sound).expect("a state");
         let reports = [last_of("0"), Report { has_other_history: true, ..last_of("1") }];
         for new_cluster in [false, true] {
             let Step::Refuse(advice) = step(&reports, 0, new_cluster) else { panic!("a store is chosen") };
@@ -222,12 +223,16 @@ mod tests {
 
     #[test]
     fn nothing_is_salvaged_while_a_damaged_replica_still_acknowledges_jobs() {
-        let damaged =
-            |(name, role): (&str, _)| Report { name: name.into(), role, health: Health::Damaged, ..Report::default() };
+        let damaged = |(name, role): (&str, _)| Report {
+            name: name.into(),
+            role,
+            health: StoreHealth::Damaged,
+            ..Report::default()
+        };
         let mut reports = [("0", Role::Closed), ("1", Role::Leads), ("2", Role::Follows)].map(damaged);
         assert!(matches!(step(&reports, 0, true), Step::Hindered(advice) if advice.ends_with(" on 1")));
         assert_eq!(step(&reports, 1, true), Step::Close);
-        reports[2].health = Health::Sound;
+        reports[2].health = StoreHealth::Sound;
         assert_eq!([0, 1, 2].map(|on| step(&reports, on, true)), [Step::Rejoin, Step::Rejoin, Step::Done]);
     }
 }

@@ -68,7 +68,7 @@ impl DeliveryTracker {
     /// Removes a delivery from `unsettled` or from the count in `outdated`, after it was removed from its stream.
     fn forget(&mut self, Delivery { job, is_outdated, .. }: &Delivery) {
         if *is_outdated {
-            subtract(&mut self.outdated, &job.spec.target.audience.namespace, 1);
+            subtract(&mut self.outdated, &job.spec.target.destination.namespace, 1);
         } else {
             self.unsettled.remove(&job.trigger());
         }
@@ -151,7 +151,7 @@ impl DeliveryTracker {
             return;
         }
         (delivery.job, delivery.is_outdated) = (delivery.job.emptied(), true);
-        *self.outdated.entry(delivery.job.spec.target.audience.namespace.clone()).or_default() += 1;
+        *self.outdated.entry(delivery.job.spec.target.destination.namespace.clone()).or_default() += 1;
     }
 
     /// The streams that hold outdated deliveries of a namespace that exceeds `MAX_OUTDATED`.
@@ -161,7 +161,7 @@ impl DeliveryTracker {
             return Vec::new();
         }
         let counts =
-            |delivery: &Delivery| delivery.is_outdated && is_over(&delivery.job.spec.target.audience.namespace);
+            |delivery: &Delivery| delivery.is_outdated && is_over(&delivery.job.spec.target.destination.namespace);
         let overloaded = self.streams.iter().filter(|(_, stream)| stream.deliveries.values().any(counts));
         overloaded.map(|(id, _)| *id).collect()
     }
@@ -193,9 +193,9 @@ impl DeliveryTracker {
         let mut events = Vec::new();
         for (id, stream) in &self.streams {
             let deliveries = || stream.deliveries.values();
-            let under_way = deliveries().map(|delivery| delivery.job.clone()).collect();
+            let in_flight = deliveries().map(|delivery| delivery.job.clone()).collect();
             let (watch, is_paused) = (stream.watch.clone(), stream.is_paused);
-            events.push(Event::opened(*id, watch, is_paused, under_way));
+            events.push(Event::opened(*id, watch, is_paused, in_flight));
             let answered = deliveries().filter_map(|delivery| Some((delivery.job.trigger(), delivery.outcome?)));
             events.extend(answered.map(|(trigger, outcome)| Event::Answered { trigger, outcome }));
         }

@@ -1,14 +1,14 @@
 //! The leader's state machine that decides which job is delivered when, and on which stream.
 //!
-//! Jobs are grouped by *audience*: the app or actor type that receives them. A job is in one place at a time. Normally
-//! it waits in its audience's [queue](super::job_queues) until it is due and a stream is available, or at a concurrency
-//! [limit](super::limiter), or it is in flight on a stream. After the result, it *rests* until the log contains its
-//! next state. A job is in flight twice only if a replica did not report an earlier delivery in time.
+//! Jobs are grouped by *destination*: the app or actor type that receives them. A job is in one place at a time.
+//! Normally it waits in its destination's [queue](super::job_queues) until it is due and a stream is available, or at a
+//! concurrency [limit](super::limiter), or it is in flight on a stream. After the result, it *rests* until the log
+//! contains its next state. A job is in flight twice only if a replica did not report an earlier delivery in time.
 //!
 //! A replica that briefly lost its quorum may lead again in the same term. Raft then still commits the results that it
 //! proposed before, perhaps while their jobs are in flight again. The next delivery then waits for the current one.
 //!
-//! Only the earliest jobs of audiences with a stream are in memory, up to a size called the *window*. The others are
+//! Only the earliest jobs of destinations with a stream are in memory, up to a size called the *window*. The others are
 //! [read](windows) from disk later. Jobs in flight or at a limit are [stubs](Job::stub), without large content.
 
 mod connections;
@@ -33,7 +33,7 @@ use super::limiter::{LimitKey, LimitState, Limiter};
 use super::streams::Streams;
 use crate::core::cluster::authority::HostList;
 use crate::core::model::job::{Job, Trigger};
-use crate::core::model::key::Audience;
+use crate::core::model::key::Destination;
 use crate::core::model::plan::{Outcome, Progress};
 use crate::core::now::Now;
 use crate::core::state::jobs::{Change, JobRecord};
@@ -42,7 +42,7 @@ use handover::Handover;
 pub use import_wait::IMPORT_PAUSE;
 use import_wait::ImportWait;
 use in_flight_limit::InFlightLimit;
-pub use in_flight_limit::MAX_UNDER_WAY;
+pub use in_flight_limit::MAX_IN_FLIGHT;
 pub use invariants::Violation;
 use windows::Windows;
 
@@ -51,8 +51,8 @@ pub const MAX_AT_ONCE: usize = 1000;
 /// Maximum bytes of jobs that one step delivers; the last job may exceed it. The dispatcher learns only between steps
 /// whether the connection to a follower is congested.
 pub const SIZE_AT_ONCE: usize = 1 << 20;
-/// The default window: how many bytes of jobs the queue of one audience holds in memory. Beyond that, the latest jobs
-/// stay on disk. When less than a quarter of the window is left, another quarter is read.
+/// The default window: how many bytes of jobs the queue of one destination holds in memory. Beyond that, the latest
+/// jobs stay on disk. When less than a quarter of the window is left, another quarter is read.
 pub const WINDOW: usize = 8 << 20;
 
 /// The delivery state of the leader. A new one is created for each leadership.
@@ -89,7 +89,7 @@ impl Dispatcher {
             deliveries: Deliveries::default(),
             resting: HashSet::new(),
             limiter: Limiter::closed(),
-            in_flight_limit: InFlightLimit::of(MAX_UNDER_WAY),
+            in_flight_limit: InFlightLimit::of(MAX_IN_FLIGHT),
             handover: Handover::until(now.uptime + hold),
             import: ImportWait::default(),
             clock: now.clock,
@@ -104,15 +104,15 @@ impl Dispatcher {
         Self { handover: Handover::until(now.uptime + hold), ..self }
     }
 
-    /// Overrides the window: the bytes of jobs that are queued in memory per audience.
+    /// Overrides the window: the bytes of jobs that are queued in memory per destination.
     #[must_use]
     pub fn with_window(self, window: usize) -> Self {
         Self { window, ..self }
     }
 
-    /// Overrides the maximum number of deliveries in flight per audience.
+    /// Overrides the maximum number of deliveries in flight per destination.
     #[must_use]
-    pub fn with_most_under_way(self, max: usize) -> Self {
+    pub fn with_max_in_flight(self, max: usize) -> Self {
         Self { in_flight_limit: InFlightLimit::of(max), ..self }
     }
 
@@ -122,11 +122,11 @@ impl Dispatcher {
         self.streams.set_list(list);
     }
 
-    /// Filters `audiences` down to those without any stream. Returns `None` while a new leader still waits for stream
-    /// reports.
-    pub fn unserved(&self, mut audiences: Vec<Audience>) -> Option<Vec<Audience>> {
-        audiences.retain(|audience| !self.windows.is_open(audience));
-        (!self.limiter.is_closed()).then_some(audiences)
+    /// Filters `destinations` down to those without any stream. Returns `None` while a new leader still waits for
+    /// stream reports.
+    pub fn unserved(&self, mut destinations: Vec<Destination>) -> Option<Vec<Destination>> {
+        destinations.retain(|destination| !self.windows.is_open(destination));
+        (!self.limiter.is_closed()).then_some(destinations)
     }
 
     /// Handles an event, then delivers due jobs.
@@ -134,8 +134,8 @@ impl Dispatcher {
         self.clock = now.clock;
         self.handle(now.uptime, event);
         self.end_holds(now.uptime);
-        while let Some(audience) = self.windows.next_due(self.clock) {
-            self.plan_read(&audience);
+        while let Some(destination) = self.windows.next_due(self.clock) {
+            self.plan_read(&destination);
         }
         self.deliver_due();
         mem::take(&mut self.commands)
@@ -151,8 +151,8 @@ impl Dispatcher {
             Event::Read(portion) => self.load(portion),
             Event::Importing => self.import.note_write(now),
             Event::Changed(changes) => changes.into_iter().for_each(|change| self.apply(change)),
-            Event::Opened { stream, watch, is_paused, under_way, outdated } => {
-                self.open(stream, &watch, under_way, &outdated);
+            Event::Opened { stream, watch, is_paused, in_flight, outdated } => {
+                self.open(stream, &watch, in_flight, &outdated);
                 if !is_paused {
                     self.resume(stream);
                 }
@@ -192,13 +192,13 @@ impl Dispatcher {
     }
 
     /// Number of deliveries in flight, that is, without a result.
-    pub fn under_way(&self) -> usize {
+    pub fn in_flight(&self) -> usize {
         self.deliveries.count()
     }
 
     /// The states of all concurrency limits.
     pub fn limits(&self) -> Vec<LimitState> {
-        self.limiter.states(|audience| self.queues.count_due(audience, self.clock))
+        self.limiter.states(|destination| self.queues.count_due(destination, self.clock))
     }
 
     /// Ends the waits that have expired: the hold of a new leader, the wait for an import, and the hold on the streams
@@ -210,13 +210,13 @@ impl Dispatcher {
             }
             for _ in 0..MAX_AT_ONCE {
                 let Some(job) = self.handover.release_next() else { break };
-                let audience = job.spec.target.audience.clone();
+                let destination = job.spec.target.destination.clone();
                 self.queues.insert(job);
-                self.trim(&audience);
+                self.trim(&destination);
             }
         }
-        for audience in self.handover.take_postponed() {
-            self.plan_read(&audience);
+        for destination in self.handover.take_postponed() {
+            self.plan_read(&destination);
         }
         let imported = self.import.take_woken(now);
         self.wake(imported);
@@ -225,10 +225,10 @@ impl Dispatcher {
         }
     }
 
-    /// Makes the queues of these audiences try their first job again.
-    fn wake(&mut self, audiences: impl IntoIterator<Item = Audience>) {
-        for audience in audiences {
-            self.queues.wake(&audience);
+    /// Makes the queues of these destinations try their first job again.
+    fn wake(&mut self, destinations: impl IntoIterator<Item = Destination>) {
+        for destination in destinations {
+            self.queues.wake(&destination);
         }
     }
 
@@ -238,26 +238,27 @@ impl Dispatcher {
             if size >= SIZE_AT_ONCE {
                 return;
             }
-            let Some(audience) = self.queues.next(self.clock) else { return };
-            size += self.deliver_next(&audience).unwrap_or_default();
-            self.plan_read(&audience);
+            let Some(destination) = self.queues.next(self.clock) else { return };
+            size += self.deliver_next(&destination).unwrap_or_default();
+            self.plan_read(&destination);
         }
     }
 
-    /// Delivers the first job of an audience if it is due, and returns its size in bytes. Returns `None` if nothing was
-    /// delivered. A queue that lacks a stream, or is at the limit of its actor type, is woken again when that changes.
-    fn deliver_next(&mut self, audience: &Audience) -> Option<usize> {
-        let Some(stream) = self.streams.next(audience) else {
-            self.streams.note_blocked(audience);
+    /// Delivers the first job of a destination if it is due, and returns its size in bytes. Returns `None` if nothing
+    /// was delivered. A queue that lacks a stream, or is at the limit of its actor type, is woken again when that
+    /// changes.
+    fn deliver_next(&mut self, destination: &Destination) -> Option<usize> {
+        let Some(stream) = self.streams.next(destination) else {
+            self.streams.note_blocked(destination);
             return None;
         };
-        if !self.limiter.has_room(&LimitKey::of_type(audience))
-            || !self.in_flight_limit.admits(audience, &self.deliveries)
-            || self.queues.first(audience).is_some_and(|job| self.import.delays(job))
+        if !self.limiter.has_room(&LimitKey::of_type(destination))
+            || !self.in_flight_limit.admits(destination, &self.deliveries)
+            || self.queues.first(destination).is_some_and(|job| self.import.delays(job))
         {
             return None;
         }
-        let job = self.queues.take_due(audience, self.clock)?;
+        let job = self.queues.take_due(destination, self.clock)?;
         // Hold back even a job that has only just become due: the clock of the previous leader may have been ahead.
         if self.limiter.is_closed() && !self.handover.is_fresh(&job) {
             self.handover.hold(job);
@@ -302,7 +303,7 @@ impl Dispatcher {
         if let Some(next) = next {
             self.queues.insert(next);
         }
-        let woken = self.in_flight_limit.take_woken(&job.spec.target.audience, &self.deliveries);
+        let woken = self.in_flight_limit.take_woken(&job.spec.target.destination, &self.deliveries);
         self.wake(woken);
         (!is_stale).then_some(job)
     }
@@ -314,16 +315,16 @@ impl Dispatcher {
             self.queues.insert(job);
         }
         self.commands.extend(self.limiter.plan_read(limit).map(Command::Read));
-        self.queues.wake(&limit.audience);
+        self.queues.wake(&limit.destination);
     }
 
     /// Ends deliveries that will get no result, and queues their jobs again unless they have changed since.
     fn take_back<'a>(&mut self, triggers: impl IntoIterator<Item = &'a Trigger>) {
         for trigger in triggers {
             if let Some(job) = self.finish(trigger) {
-                let audience = job.spec.target.audience.clone();
+                let destination = job.spec.target.destination.clone();
                 self.insert_fresh(job);
-                self.trim(&audience);
+                self.trim(&destination);
             }
         }
     }
@@ -359,11 +360,11 @@ impl Dispatcher {
         if self.limiter.is_closed() && waited != Some(job.version) {
             self.handover.note_fresh(&job);
         }
-        let audience = job.spec.target.audience.clone();
+        let destination = job.spec.target.destination.clone();
         if self.windows.includes(&job, self.clock) {
             self.enqueue(job);
         }
-        self.trim(&audience);
+        self.trim(&destination);
     }
 
     /// Queues a job that is known not to be in flight anywhere, so that a new leader need not hold it back.
@@ -378,9 +379,9 @@ impl Dispatcher {
     /// or on disk, and false if it was in flight or had a result.
     fn forget(&mut self, job: &Job) -> bool {
         self.windows.forget(job);
-        let (has_result, is_under_way) =
+        let (has_result, is_in_flight) =
             (self.resting.remove(&job.trigger()), self.deliveries.set_stale(&job.trigger()));
-        let waited = !has_result && !is_under_way;
+        let waited = !has_result && !is_in_flight;
         if waited {
             self.remove_waiting(job);
         }
@@ -394,11 +395,11 @@ impl Dispatcher {
         }
         if self.limiter.remove(job) {
             self.commands.extend(self.limiter.plan_read(&LimitKey::of_job(job)).map(Command::Read));
-            self.plan_read(&job.spec.target.audience);
+            self.plan_read(&job.spec.target.destination);
         } else if !self.deliveries.remove_next(job) && self.queues.remove(job) {
             // The limiter may have admitted this job, and then has room for another one.
             self.admit_next(&LimitKey::of_job(job));
-            self.plan_read(&job.spec.target.audience);
+            self.plan_read(&job.spec.target.destination);
         }
     }
 }

@@ -28,8 +28,8 @@ pub enum Event {
         /// replica is about to stop.
         is_paused: bool,
         /// The deliveries in flight on the stream, each with the job as it was when delivered. Empty for a new stream.
-        under_way: Vec<Arc<Job>>,
-        /// The deliveries in `under_way` whose jobs have changed since; see [`Event::compared_with`].
+        in_flight: Vec<Arc<Job>>,
+        /// The deliveries in `in_flight` whose jobs have changed since; see [`Event::compared_with`].
         outdated: BTreeSet<Trigger>,
     },
     /// The sidecar reported the result of a delivery.
@@ -64,16 +64,16 @@ pub enum Event {
 impl Event {
     /// Builds an `Opened` event in which no delivery is marked as outdated. Use `compared_with` to find the outdated
     /// ones.
-    pub fn opened(stream: StreamId, watch: Arc<Watch>, is_paused: bool, under_way: Vec<Arc<Job>>) -> Self {
-        Self::Opened { stream, watch, is_paused, under_way, outdated: BTreeSet::new() }
+    pub fn opened(stream: StreamId, watch: Arc<Watch>, is_paused: bool, in_flight: Vec<Arc<Job>>) -> Self {
+        Self::Opened { stream, watch, is_paused, in_flight, outdated: BTreeSet::new() }
     }
 
     /// Checks the deliveries of an `Opened` event against the stored jobs. Each current one gets the leader's copy of
     /// its job, and the others are marked as outdated. Other events are returned unchanged.
     #[must_use]
     pub fn compared_with(mut self, jobs: &JobView) -> Self {
-        if let Self::Opened { under_way, outdated, .. } = &mut self {
-            for job in under_way {
+        if let Self::Opened { in_flight, outdated, .. } = &mut self {
+            for job in in_flight {
                 match jobs.get(&job.spec.key).filter(|stored| stored.trigger() == job.trigger()) {
                     Some(stored) => *job = stored.stub(),
                     None => outdated.extend([job.trigger()]),

@@ -14,7 +14,7 @@ const KEPT_FOR: SignedDuration = SignedDuration::from_hours(24);
 /// Maximum number of remembered jobs per namespace. The oldest is dropped first.
 const MAX_EACH: usize = 200;
 /// Maximum number of remembered jobs in total. Above it, the namespace with the most entries loses its oldest.
-const MOST: usize = 2_000;
+const MAX_JOBS: usize = 2_000;
 
 /// The most recent tick of a job that was given up, which means that its last allowed attempt failed.
 #[derive(Clone, Debug)]
@@ -58,7 +58,7 @@ pub struct GivenUp(BTreeMap<Arc<str>, VecDeque<GivenUpTick>>);
 
 impl GivenUp {
     pub fn add(&mut self, mut tick: GivenUpTick) {
-        let own = self.0.entry(tick.target.audience.namespace.clone()).or_default();
+        let own = self.0.entry(tick.target.destination.namespace.clone()).or_default();
         let before = own.iter().position(|other| other.key == tick.key).and_then(|at| own.remove(at));
         if let Some(before) = before
             && (before.version, before.finished_ticks) == (tick.version, tick.finished_ticks - 1)
@@ -68,7 +68,7 @@ impl GivenUp {
         own.push_back(tick);
         if own.len() > MAX_EACH {
             own.pop_front();
-        } else if self.0.values().map(VecDeque::len).sum::<usize>() > MOST {
+        } else if self.0.values().map(VecDeque::len).sum::<usize>() > MAX_JOBS {
             let rank = |ticks: &VecDeque<GivenUpTick>| {
                 (ticks.len(), std::cmp::Reverse(ticks.front().map(|tick| tick.last_failure)))
             };
@@ -98,7 +98,7 @@ mod tests {
 
     fn tick(namespace: &str, name: usize, finished_ticks: u32) -> GivenUpTick {
         let mut tick = GivenUpTick::new(&sample::job(0), "app".into(), false, NOW);
-        tick.target.audience.namespace = namespace.into();
+        tick.target.destination.namespace = namespace.into();
         GivenUpTick { key: format!("{namespace}/{name}").into(), finished_ticks, ..tick }
     }
 
@@ -122,6 +122,6 @@ mod tests {
             given_up.add(tick(&format!("loud-{namespace}"), name, 1));
         }
         let count = |prefix: &str| given_up.list(&[prefix.into()], NOW).len();
-        assert_eq!((count("quiet/"), count("")), (1, MOST));
+        assert_eq!((count("quiet/"), count("")), (1, MAX_JOBS));
     }
 }

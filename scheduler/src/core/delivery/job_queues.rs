@@ -1,7 +1,7 @@
 //! The leader's queues of jobs that wait for their due time, for a stream, or for the concurrency limit of their actor
 //! type.
 //!
-//! Each audience (an app or actor type) has its own queue. A queue is *ready* when the dispatcher should look at it:
+//! Each destination (an app or actor type) has its own queue. A queue is *ready* when the dispatcher should look at it:
 //! its first job is due, or a stream or limit that it may be waiting for has changed. Ready queues are served round
 //! robin by namespace, so an app or namespace with many due jobs delays others by only one delivery at a time.
 
@@ -13,14 +13,14 @@ use jiff::Timestamp;
 
 use super::fair_queue::FairQueue;
 use crate::core::model::job::{Job, Trigger, Version};
-use crate::core::model::key::Audience;
+use crate::core::model::key::Destination;
 use crate::core::state::sizes::subtract;
 
 /// Jobs by their next delivery, the earliest first.
 pub(in crate::core) type Queue = BTreeMap<Trigger, Arc<Job>>;
 
 #[derive(Debug, Default)]
-struct AudienceQueue {
+struct DestinationQueue {
     jobs: Queue,
     /// Total size of `jobs`, in bytes.
     size: usize,
@@ -29,69 +29,69 @@ struct AudienceQueue {
     is_ready: bool,
 }
 
-impl AudienceQueue {
+impl DestinationQueue {
     fn remove(&mut self, trigger: &Trigger, sizes: &mut HashMap<Arc<str>, usize>) -> Option<Arc<Job>> {
         let job = self.jobs.remove(trigger)?;
         self.size -= job.spec.inline_size();
-        subtract(sizes, &job.spec.target.audience.namespace, job.spec.inline_size());
+        subtract(sizes, &job.spec.target.destination.namespace, job.spec.inline_size());
         Some(job)
     }
 }
 
 #[derive(Debug, Default)]
 pub(in crate::core) struct JobQueues {
-    queues: HashMap<Audience, AudienceQueue>,
+    queues: HashMap<Destination, DestinationQueue>,
     /// Total size of the queued jobs of each namespace, in bytes.
     sizes: HashMap<Arc<str>, usize>,
     /// When queues become ready.
-    timers: BTreeSet<(Timestamp, Audience)>,
-    /// Audiences of the ready queues, by namespace.
-    ready: FairQueue<Audience>,
+    timers: BTreeSet<(Timestamp, Destination)>,
+    /// Destinations of the ready queues, by namespace.
+    ready: FairQueue<Destination>,
 }
 
 impl JobQueues {
     pub fn insert(&mut self, job: Arc<Job>) {
-        let (audience, due) = (job.spec.target.audience.clone(), job.progress.due);
-        let queue = self.queues.entry(audience.clone()).or_default();
+        let (destination, due) = (job.spec.target.destination.clone(), job.progress.due);
+        let queue = self.queues.entry(destination.clone()).or_default();
         queue.remove(&job.trigger(), &mut self.sizes);
         queue.size += job.spec.inline_size();
-        *self.sizes.entry(audience.namespace.clone()).or_default() += job.spec.inline_size();
+        *self.sizes.entry(destination.namespace.clone()).or_default() += job.spec.inline_size();
         queue.jobs.insert(job.trigger(), job);
-        self.wake_at(&audience, due);
+        self.wake_at(&destination, due);
     }
 
     /// Removes a job, and returns whether it was here.
     pub fn remove(&mut self, job: &Job) -> bool {
-        let audience = &job.spec.target.audience;
-        let queue = self.queues.get_mut(audience);
+        let destination = &job.spec.target.destination;
+        let queue = self.queues.get_mut(destination);
         let was_here = queue.is_some_and(|queue| queue.remove(&job.trigger(), &mut self.sizes).is_some());
-        self.tidy(audience);
+        self.tidy(destination);
         was_here
     }
 
-    /// Removes all jobs of an audience.
-    pub fn clear(&mut self, audience: &Audience) {
-        if let Some(queue) = self.queues.get_mut(audience) {
-            subtract(&mut self.sizes, &audience.namespace, queue.size);
+    /// Removes all jobs of a destination.
+    pub fn clear(&mut self, destination: &Destination) {
+        if let Some(queue) = self.queues.get_mut(destination) {
+            subtract(&mut self.sizes, &destination.namespace, queue.size);
             (queue.jobs, queue.size) = (Queue::new(), 0);
         }
-        self.tidy(audience);
+        self.tidy(destination);
     }
 
-    /// Removes and returns the latest job of a queue, if the remaining jobs still add up to at least `most` bytes.
-    pub fn take_excess(&mut self, audience: &Audience, most: usize) -> Option<Arc<Job>> {
-        let queue = self.queues.get_mut(audience).filter(|queue| queue.size > most)?;
-        let last = queue.jobs.last_key_value().filter(|(_, job)| queue.size - job.spec.inline_size() >= most);
+    /// Removes and returns the latest job of a queue, if the remaining jobs still add up to at least `max` bytes.
+    pub fn take_excess(&mut self, destination: &Destination, max: usize) -> Option<Arc<Job>> {
+        let queue = self.queues.get_mut(destination).filter(|queue| queue.size > max)?;
+        let last = queue.jobs.last_key_value().filter(|(_, job)| queue.size - job.spec.inline_size() >= max);
         queue.remove(&last.map(|(last, _)| *last)?, &mut self.sizes)
     }
 
-    pub fn first(&self, audience: &Audience) -> Option<&Arc<Job>> {
-        Some(self.queues.get(audience)?.jobs.first_key_value()?.1)
+    pub fn first(&self, destination: &Destination) -> Option<&Arc<Job>> {
+        Some(self.queues.get(destination)?.jobs.first_key_value()?.1)
     }
 
-    /// Size of the jobs of an audience in bytes.
-    pub fn size(&self, audience: &Audience) -> usize {
-        self.queues.get(audience).map_or(0, |queue| queue.size)
+    /// Size of the jobs of a destination in bytes.
+    pub fn size(&self, destination: &Destination) -> usize {
+        self.queues.get(destination).map_or(0, |queue| queue.size)
     }
 
     /// Size of the jobs of a namespace in bytes.
@@ -100,64 +100,64 @@ impl JobQueues {
     }
 
     /// Makes a queue ready at `due`, unless it becomes ready earlier.
-    fn wake_at(&mut self, audience: &Audience, due: Timestamp) {
-        let Some(queue) = self.queues.get_mut(audience) else { return };
+    fn wake_at(&mut self, destination: &Destination, due: Timestamp) {
+        let Some(queue) = self.queues.get_mut(destination) else { return };
         if queue.is_ready || queue.timer.is_some_and(|at| at <= due) {
             return;
         }
         if let Some(at) = queue.timer.replace(due) {
-            self.timers.remove(&(at, audience.clone()));
+            self.timers.remove(&(at, destination.clone()));
         }
-        self.timers.insert((due, audience.clone()));
+        self.timers.insert((due, destination.clone()));
     }
 
     /// Marks a queue as ready now, for example because a stream or a limit has become available.
-    pub fn wake(&mut self, audience: &Audience) {
-        let Some(queue) = self.queues.get_mut(audience) else { return };
+    pub fn wake(&mut self, destination: &Destination) {
+        let Some(queue) = self.queues.get_mut(destination) else { return };
         if !mem::replace(&mut queue.is_ready, true) {
-            self.ready.push(&audience.namespace, 1, audience.clone());
+            self.ready.push(&destination.namespace, 1, destination.clone());
         }
     }
 
-    /// Returns the audience of the next ready queue, and clears its ready mark. The caller must then call `take_due`,
-    /// or [`Self::wake`] once the obstacle is gone, for the queue to become ready again.
-    pub fn next(&mut self, now: Timestamp) -> Option<Audience> {
+    /// Returns the destination of the next ready queue, and clears its ready mark. The caller must then call
+    /// `take_due`, or [`Self::wake`] once the obstacle is gone, for the queue to become ready again.
+    pub fn next(&mut self, now: Timestamp) -> Option<Destination> {
         while self.timers.first().is_some_and(|(at, _)| *at <= now)
-            && let Some((_, audience)) = self.timers.pop_first()
+            && let Some((_, destination)) = self.timers.pop_first()
         {
-            if let Some(queue) = self.queues.get_mut(&audience) {
+            if let Some(queue) = self.queues.get_mut(&destination) {
                 queue.timer = None;
             }
-            self.wake(&audience);
+            self.wake(&destination);
         }
-        let audience = self.ready.pop()?;
-        if let Some(queue) = self.queues.get_mut(&audience) {
+        let destination = self.ready.pop()?;
+        if let Some(queue) = self.queues.get_mut(&destination) {
             queue.is_ready = false;
         }
-        self.tidy(&audience);
-        Some(audience)
+        self.tidy(&destination);
+        Some(destination)
     }
 
     /// Takes the first job of a queue if it is due, and plans when the queue is ready again.
-    pub fn take_due(&mut self, audience: &Audience, now: Timestamp) -> Option<Arc<Job>> {
-        let queue = self.queues.get_mut(audience)?;
+    pub fn take_due(&mut self, destination: &Destination, now: Timestamp) -> Option<Arc<Job>> {
+        let queue = self.queues.get_mut(destination)?;
         let first = queue.jobs.first_key_value().map(|(first, _)| *first);
         let due = first.filter(|first| first.due <= now).and_then(|first| queue.remove(&first, &mut self.sizes));
         match queue.jobs.first_key_value().map(|(next, _)| next.due) {
-            Some(next) if next <= now => self.wake(audience),
-            Some(next) => self.wake_at(audience, next),
-            None => self.tidy(audience),
+            Some(next) if next <= now => self.wake(destination),
+            Some(next) => self.wake_at(destination, next),
+            None => self.tidy(destination),
         }
         due
     }
 
-    /// Removes the audience's queue if it is empty. A ready queue is removed only when [`Self::next`] returns it.
-    fn tidy(&mut self, audience: &Audience) {
-        let is_over = |queue: &AudienceQueue| queue.jobs.is_empty() && !queue.is_ready;
-        if self.queues.get(audience).is_some_and(is_over)
-            && let Some(AudienceQueue { timer: Some(at), .. }) = self.queues.remove(audience)
+    /// Removes the destination's queue if it is empty. A ready queue is removed only when [`Self::next`] returns it.
+    fn tidy(&mut self, destination: &Destination) {
+        let is_over = |queue: &DestinationQueue| queue.jobs.is_empty() && !queue.is_ready;
+        if self.queues.get(destination).is_some_and(is_over)
+            && let Some(DestinationQueue { timer: Some(at), .. }) = self.queues.remove(destination)
         {
-            self.timers.remove(&(at, audience.clone()));
+            self.timers.remove(&(at, destination.clone()));
         }
     }
 
@@ -166,9 +166,9 @@ impl JobQueues {
         if self.ready.is_empty() { self.timers.first().map(|(at, _)| *at) } else { Some(Timestamp::MIN) }
     }
 
-    /// How many jobs of an audience are due.
-    pub fn count_due(&self, audience: &Audience, now: Timestamp) -> usize {
-        let Some(queue) = self.queues.get(audience) else { return 0 };
+    /// How many jobs of a destination are due.
+    pub fn count_due(&self, destination: &Destination, now: Timestamp) -> usize {
+        let Some(queue) = self.queues.get(destination) else { return 0 };
         queue.jobs.keys().take_while(|next| next.due <= now).count()
     }
 
@@ -177,12 +177,12 @@ impl JobQueues {
     }
 
     /// Detects a lost wake-up, for the invariant checks. Returns the first job of a queue that is neither ready nor has
-    /// a timely timer, although `is_served` says that its audience can receive jobs.
-    pub fn forgotten(&self, is_served: impl Fn(&Audience) -> bool) -> Option<Version> {
-        self.queues.iter().find_map(|(audience, queue)| {
+    /// a timely timer, although `is_served` says that its destination can receive jobs.
+    pub fn forgotten(&self, is_served: impl Fn(&Destination) -> bool) -> Option<Version> {
+        self.queues.iter().find_map(|(destination, queue)| {
             let (first, _) = queue.jobs.first_key_value()?;
             let becomes_ready = queue.is_ready || queue.timer.is_some_and(|at| at <= first.due);
-            (!becomes_ready && is_served(audience)).then_some(first.version)
+            (!becomes_ready && is_served(destination)).then_some(first.version)
         })
     }
 }

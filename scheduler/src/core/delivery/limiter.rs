@@ -15,7 +15,7 @@ use jiff::Timestamp;
 use super::job_queues::Queue;
 use super::streams::{Limit, Watch};
 use crate::core::model::job::{Job, Spec, Trigger};
-use crate::core::model::key::{Audience, Recipients};
+use crate::core::model::key::{Destination, Recipients};
 use crate::core::state::job_view::{Limited, Portion, Read};
 use crate::core::state::sizes::subtract;
 
@@ -26,33 +26,33 @@ const HEAD: usize = 64;
 /// Identifies a limit. It covers all reminders of an actor type, or only those with one concurrency key.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(in crate::core) struct LimitKey {
-    pub audience: Audience,
+    pub destination: Destination,
     pub concurrency_key: Option<Arc<str>>,
 }
 
 impl LimitKey {
-    pub fn of_type(audience: &Audience) -> Self {
-        Self { audience: audience.clone(), concurrency_key: None }
+    pub fn of_type(destination: &Destination) -> Self {
+        Self { destination: destination.clone(), concurrency_key: None }
     }
 
     /// The limit of a job's concurrency key. Without one, it is the limit of the actor type.
     pub fn of_job(job: &Job) -> Self {
-        Self { audience: job.spec.target.audience.clone(), concurrency_key: job.spec.concurrency_key.clone() }
+        Self { destination: job.spec.target.destination.clone(), concurrency_key: job.spec.concurrency_key.clone() }
     }
 
     /// The limits that a job counts against: that of its actor type, and that of its concurrency key if it has one.
     /// Jobs of apps count against none.
     pub fn all(spec: &Spec) -> impl Iterator<Item = Self> {
-        let audience = spec.target.audience.clone();
-        let count = if matches!(audience.recipients, Recipients::ActorType(_)) { 2 } else { 0 };
+        let destination = spec.target.destination.clone();
+        let count = if matches!(destination.recipients, Recipients::ActorType(_)) { 2 } else { 0 };
         let keys = iter::once(None).chain(spec.concurrency_key.clone().map(Some));
-        keys.take(count).map(move |concurrency_key| Self { audience: audience.clone(), concurrency_key })
+        keys.take(count).map(move |concurrency_key| Self { destination: destination.clone(), concurrency_key })
     }
 }
 
 impl From<&Limit> for LimitKey {
-    fn from(Limit { audience, concurrency_key, most: _ }: &Limit) -> Self {
-        Self { audience: audience.clone(), concurrency_key: concurrency_key.clone() }
+    fn from(Limit { destination, concurrency_key, max: _ }: &Limit) -> Self {
+        Self { destination: destination.clone(), concurrency_key: concurrency_key.clone() }
     }
 }
 
@@ -62,7 +62,7 @@ struct Usage {
     /// Each declared value of the limit, with the number of streams that declare it. Sidecars differ while a limit is
     /// being changed, and then the lowest value applies.
     limits: BTreeMap<u32, usize>,
-    under_way: usize,
+    in_flight: usize,
     waiting: Queue,
     /// The triggers of further waiting jobs, which come after those in `waiting`.
     overflow: BTreeSet<Trigger>,
@@ -78,7 +78,7 @@ impl Usage {
     }
 
     fn is_full(&self) -> bool {
-        self.limits.first_key_value().is_some_and(|(most, _)| self.under_way >= *most as usize)
+        self.limits.first_key_value().is_some_and(|(max, _)| self.in_flight >= *max as usize)
     }
 }
 
@@ -88,7 +88,7 @@ pub struct LimitState {
     /// The actor type, or `TYPE:KEY` for the limit of a concurrency key.
     pub name: String,
     /// Number of deliveries in flight that count against the limit.
-    pub under_way: usize,
+    pub in_flight: usize,
     /// Number of due jobs that wait because of the limit. For an actor type, only the jobs in memory are counted.
     pub waiting: usize,
     /// Number of deliveries so far that had to wait.
@@ -99,7 +99,7 @@ pub struct LimitState {
 pub(in crate::core) struct Limiter {
     usage: BTreeMap<LimitKey, Usage>,
     /// Number of jobs that wait here, for each actor type.
-    sizes: HashMap<Audience, usize>,
+    sizes: HashMap<Destination, usize>,
     /// While set, no job with a limit may start, because a new leader does not know yet how many are in flight.
     is_closed: bool,
 }
@@ -123,7 +123,7 @@ impl Limiter {
     /// Adds the limits of a stream.
     pub fn add_limits(&mut self, watch: &Watch) {
         for limit in &watch.limits {
-            *self.usage.entry(limit.into()).or_default().limits.entry(limit.most).or_default() += 1;
+            *self.usage.entry(limit.into()).or_default().limits.entry(limit.max).or_default() += 1;
         }
     }
 
@@ -133,7 +133,7 @@ impl Limiter {
         for limit in &watch.limits {
             let key = LimitKey::from(limit);
             let Some(usage) = self.usage.get_mut(&key) else { continue };
-            let streams = usage.limits.entry(limit.most).or_default();
+            let streams = usage.limits.entry(limit.max).or_default();
             *streams = streams.saturating_sub(1);
             usage.limits.retain(|_, streams| *streams > 0);
             self.tidy(&key);
@@ -148,7 +148,7 @@ impl Limiter {
     pub fn start(&mut self, job: &Job) {
         for key in LimitKey::all(&job.spec) {
             let usage = self.usage.entry(key).or_default();
-            usage.under_way += 1;
+            usage.in_flight += 1;
             usage.throttled += u64::from(usage.full_until.is_some_and(|until| job.progress.due < until));
         }
     }
@@ -160,7 +160,7 @@ impl Limiter {
                 if usage.is_full() {
                     usage.full_until = Some(now);
                 }
-                usage.under_way -= 1;
+                usage.in_flight -= 1;
             }
             self.tidy(&key);
         }
@@ -168,7 +168,7 @@ impl Limiter {
 
     /// Keeps a job whose concurrency key has reached its limit.
     pub fn hold_back(&mut self, job: &Arc<Job>) {
-        *self.sizes.entry(job.spec.target.audience.clone()).or_default() += 1;
+        *self.sizes.entry(job.spec.target.destination.clone()).or_default() += 1;
         let Usage { waiting, overflow, .. } = self.usage.entry(LimitKey::of_job(job)).or_default();
         if overflow.first().is_some_and(|first| *first < job.trigger()) {
             overflow.insert(job.trigger());
@@ -188,12 +188,19 @@ impl Limiter {
         usage.is_reading = true;
         let triggers = usage.overflow.iter().take(HEAD - usage.waiting.len()).copied().collect();
         let only = Some(Limited { concurrency_key: key.concurrency_key.clone(), triggers });
-        Some(Read { audience: key.audience.clone(), number: 0, from, until: Timestamp::MAX, most: usize::MAX, only })
+        Some(Read {
+            destination: key.destination.clone(),
+            number: 0,
+            from,
+            until: Timestamp::MAX,
+            max: usize::MAX,
+            only,
+        })
     }
 
     /// Takes the result of a read from [`Self::plan_read`]. Returns the limit that the read was for.
     pub fn received(&mut self, Portion { read, jobs, .. }: Portion) -> Option<LimitKey> {
-        let key = LimitKey { audience: read.audience, concurrency_key: read.only?.concurrency_key };
+        let key = LimitKey { destination: read.destination, concurrency_key: read.only?.concurrency_key };
         let usage = self.usage.get_mut(&key)?;
         usage.is_reading = false;
         // Jobs that have changed meanwhile are no longer in `overflow`, and are skipped.
@@ -204,8 +211,8 @@ impl Limiter {
     }
 
     /// Number of jobs of an actor type that wait for one of its concurrency keys.
-    pub fn size(&self, audience: &Audience) -> usize {
-        self.sizes.get(audience).copied().unwrap_or_default()
+    pub fn size(&self, destination: &Destination) -> usize {
+        self.sizes.get(destination).copied().unwrap_or_default()
     }
 
     /// Removes a waiting job. Returns whether there was one.
@@ -215,15 +222,18 @@ impl Limiter {
         if usage.waiting.remove(&job.trigger()).is_none() && !usage.overflow.remove(&job.trigger()) {
             return false;
         }
-        subtract(&mut self.sizes, &key.audience, 1);
+        subtract(&mut self.sizes, &key.destination, 1);
         self.tidy(&key);
         true
     }
 
-    /// Removes all waiting jobs of an audience.
-    pub fn clear(&mut self, audience: &Audience) {
-        self.sizes.remove(audience);
-        let own = self.usage.range_mut(LimitKey::of_type(audience)..).take_while(|(key, _)| key.audience == *audience);
+    /// Removes all waiting jobs of a destination.
+    pub fn clear(&mut self, destination: &Destination) {
+        self.sizes.remove(destination);
+        let own = self
+            .usage
+            .range_mut(LimitKey::of_type(destination)..)
+            .take_while(|(key, _)| key.destination == *destination);
         let clear = |(key, usage): (&LimitKey, &mut Usage)| {
             usage.waiting.clear();
             usage.overflow.clear();
@@ -240,13 +250,13 @@ impl Limiter {
             return None;
         }
         let (_, job) = self.usage.get_mut(key)?.waiting.pop_first()?;
-        subtract(&mut self.sizes, &key.audience, 1);
+        subtract(&mut self.sizes, &key.destination, 1);
         self.tidy(key);
         Some(job)
     }
 
     fn tidy(&mut self, key: &LimitKey) {
-        let is_unused = |usage: &Usage| usage.under_way == 0 && usage.limits.is_empty() && usage.count_waiting() == 0;
+        let is_unused = |usage: &Usage| usage.in_flight == 0 && usage.limits.is_empty() && usage.count_waiting() == 0;
         if self.usage.get(key).is_some_and(is_unused) {
             self.usage.remove(key);
         }
@@ -254,16 +264,16 @@ impl Limiter {
 
     /// Returns the state of each declared limit. `due` must return the number of due jobs in the queue of an actor
     /// type.
-    pub fn states(&self, due: impl Fn(&Audience) -> usize) -> Vec<LimitState> {
+    pub fn states(&self, due: impl Fn(&Destination) -> usize) -> Vec<LimitState> {
         let limited = self.usage.iter().filter(|(_, usage)| !usage.limits.is_empty());
-        let state = |(LimitKey { audience, concurrency_key }, usage): (&LimitKey, &Usage)| {
-            let (Recipients::ActorType(kind) | Recipients::App(kind)) = &audience.recipients;
-            let Usage { under_way, throttled, .. } = *usage;
+        let state = |(LimitKey { destination, concurrency_key }, usage): (&LimitKey, &Usage)| {
+            let (Recipients::ActorType(kind) | Recipients::App(kind)) = &destination.recipients;
+            let Usage { in_flight, throttled, .. } = *usage;
             let (name, waiting) = match concurrency_key {
                 Some(key) => (format!("{kind}:{key}"), usage.count_waiting()),
-                None => (kind.to_string(), if usage.is_full() { due(audience) } else { 0 }),
+                None => (kind.to_string(), if usage.is_full() { due(destination) } else { 0 }),
             };
-            LimitState { name, under_way, waiting, throttled }
+            LimitState { name, in_flight, waiting, throttled }
         };
         limited.map(state).collect()
     }
@@ -280,7 +290,7 @@ impl Limiter {
 
     /// How many deliveries each limit counts.
     pub fn counts(&self) -> HashMap<LimitKey, usize> {
-        let counts = self.usage.iter().map(|(key, usage)| (key.clone(), usage.under_way));
-        counts.filter(|(_, under_way)| *under_way > 0).collect()
+        let counts = self.usage.iter().map(|(key, usage)| (key.clone(), usage.in_flight));
+        counts.filter(|(_, in_flight)| *in_flight > 0).collect()
     }
 }

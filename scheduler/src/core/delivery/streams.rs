@@ -1,6 +1,6 @@
 //! The leader's view of the job streams on all replicas, and the choice of the stream for each delivery.
 //!
-//! The streams of an audience (an app or actor type) get its jobs round robin. A reminder goes straight to the host
+//! The streams of a destination (an app or actor type) get its jobs round robin. A reminder goes straight to the host
 //! that owns its actor, if the leader can work out which one that is.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -12,7 +12,7 @@ use actor_owner::{Actor, ActorHost, REPLICATION_FACTOR};
 
 use crate::core::cluster::authority::{Authority, HostList};
 use crate::core::model::job::Trigger;
-use crate::core::model::key::{Audience, Recipients, Target};
+use crate::core::model::key::{Destination, Recipients, Target};
 
 /// Maximum number of hosts of an actor type for which the owner of an actor is computed. With more, the search would
 /// delay other jobs for too long, and reminders are distributed round robin.
@@ -30,18 +30,18 @@ pub struct StreamId {
 /// A concurrency limit that a sidecar declares: how many reminders of an actor type may be in flight at once.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Limit {
-    pub audience: Audience,
+    pub destination: Destination,
     /// If given, the limit only counts jobs with this key.
     pub concurrency_key: Option<Arc<str>>,
     /// Maximum number of deliveries in flight, on all streams of all replicas together.
-    pub most: u32,
+    pub max: u32,
 }
 
 /// A stream's subscription: the app and actor types whose jobs the sidecar accepts, and the concurrency limits that it
 /// declares.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Watch {
-    pub audiences: Vec<Audience>,
+    pub destinations: Vec<Destination>,
     pub limits: Vec<Limit>,
     /// The address under which the sidecar hosts actors. Sidecars before Dapr 1.19 do not send it.
     pub actor_address: Option<Arc<str>>,
@@ -50,7 +50,7 @@ pub struct Watch {
 #[derive(Debug)]
 pub(in crate::core) struct Stream {
     pub watch: Arc<Watch>,
-    pub under_way: BTreeSet<Trigger>,
+    pub in_flight: BTreeSet<Trigger>,
     is_paused: bool,
     /// Set while the stream's replica is unreachable: the uptime from which the stream counts as closed, unless the
     /// replica reports it again.
@@ -82,7 +82,7 @@ impl RoundRobin {
     }
 }
 
-/// The active consumers of one audience: its streams that are neither paused nor lost.
+/// The active consumers of one destination: its streams that are neither paused nor lost.
 #[derive(Debug, Default)]
 struct Consumers {
     all: RoundRobin,
@@ -95,16 +95,16 @@ struct Consumers {
 #[derive(Debug, Default)]
 pub(in crate::core) struct Streams {
     open: BTreeMap<StreamId, Stream>,
-    /// The active consumers of each audience. An audience without any has no entry.
-    consumers: HashMap<Audience, Consumers>,
+    /// The active consumers of each destination. A destination without any has no entry.
+    consumers: HashMap<Destination, Consumers>,
     /// The actor hosts by address, each with the number of open streams that name it.
     hosts: HashMap<Arc<str>, (Arc<ActorHost>, usize)>,
     /// The list of replicas, which says whether a namespace places its actors by the ring or by rendezvous hashing.
     list: HostList,
     /// Replicas whose connection to the leader is congested. Their streams are skipped.
     congested: BTreeSet<u64>,
-    /// Audiences that wait because all their streams are on congested replicas.
-    blocked: BTreeSet<Audience>,
+    /// Destinations that wait because all their streams are on congested replicas.
+    blocked: BTreeSet<Destination>,
     /// The streams of unreachable replicas, each with the uptime from which it counts as closed.
     losses: BTreeSet<(Duration, StreamId)>,
 }
@@ -113,7 +113,7 @@ impl Streams {
     /// Adds a paused stream. Returns the earlier state of a stream with the same id.
     pub fn open(&mut self, id: StreamId, watch: &Arc<Watch>) -> Option<Stream> {
         let known = self.close(id);
-        let stream = Stream { watch: watch.clone(), under_way: BTreeSet::new(), is_paused: true, lost_until: None };
+        let stream = Stream { watch: watch.clone(), in_flight: BTreeSet::new(), is_paused: true, lost_until: None };
         self.open.insert(id, stream);
         if let Some(address) = &watch.actor_address {
             self.hosts
@@ -126,8 +126,8 @@ impl Streams {
 
     pub fn close(&mut self, id: StreamId) -> Option<Stream> {
         let stream = self.open.remove(&id)?;
-        for audience in &stream.watch.audiences {
-            leave(&mut self.consumers, audience, id, &stream.watch);
+        for destination in &stream.watch.destinations {
+            leave(&mut self.consumers, destination, id, &stream.watch);
         }
         if let Some(address) = &stream.watch.actor_address
             && let Some((_, streams)) = self.hosts.get_mut(address)
@@ -140,17 +140,17 @@ impl Streams {
         Some(stream)
     }
 
-    /// Adds the stream to the round robin of each of its audiences, or removes it while it is paused or lost.
+    /// Adds the stream to the round robin of each of its destinations, or removes it while it is paused or lost.
     fn update_consumers(&mut self, id: StreamId) {
         let Some(stream) = self.open.get(&id) else { return };
-        for audience in &stream.watch.audiences {
+        for destination in &stream.watch.destinations {
             if stream.is_paused || stream.lost_until.is_some() {
-                leave(&mut self.consumers, audience, id, &stream.watch);
+                leave(&mut self.consumers, destination, id, &stream.watch);
             } else {
-                let Consumers { all, hosts, addressed } = self.consumers.entry(audience.clone()).or_default();
+                let Consumers { all, hosts, addressed } = self.consumers.entry(destination.clone()).or_default();
                 all.streams.insert(id);
                 let host = stream.watch.actor_address.as_ref().and_then(|address| self.hosts.get_key_value(address));
-                if let (Recipients::ActorType(_), Some((address, (host, _)))) = (&audience.recipients, host) {
+                if let (Recipients::ActorType(_), Some((address, (host, _)))) = (&destination.recipients, host) {
                     let (_, own) =
                         hosts.entry(address.clone()).or_insert_with(|| (host.clone(), RoundRobin::default()));
                     *addressed += usize::from(own.streams.insert(id));
@@ -179,28 +179,28 @@ impl Streams {
     /// Adds a delivery to a stream.
     pub fn add_delivery(&mut self, id: StreamId, trigger: Trigger) {
         if let Some(stream) = self.open.get_mut(&id) {
-            stream.under_way.insert(trigger);
+            stream.in_flight.insert(trigger);
         }
     }
 
     /// Removes a delivery from a stream.
     pub fn remove_delivery(&mut self, id: StreamId, trigger: &Trigger) {
         if let Some(stream) = self.open.get_mut(&id) {
-            stream.under_way.remove(trigger);
+            stream.in_flight.remove(trigger);
         }
     }
 
-    /// The next stream in the round robin of an audience, skipping congested replicas. This does not advance the round
-    /// robin.
-    pub fn next(&self, audience: &Audience) -> Option<StreamId> {
-        self.consumers.get(audience)?.all.next(&self.congested)
+    /// The next stream in the round robin of a destination, skipping congested replicas. This does not advance the
+    /// round robin.
+    pub fn next(&self, destination: &Destination) -> Option<StreamId> {
+        self.consumers.get(destination)?.all.next(&self.congested)
     }
 
-    /// Notes that [`Self::next`] has found no stream for an audience. If congestion is the reason, the audience waits for
-    /// [`Self::end_congestion`].
-    pub fn note_blocked(&mut self, audience: &Audience) {
-        if self.consumers.contains_key(audience) {
-            self.blocked.insert(audience.clone());
+    /// Notes that [`Self::next`] has found no stream for a destination. If congestion is the reason, the destination
+    /// waits for [`Self::end_congestion`].
+    pub fn note_blocked(&mut self, destination: &Destination) {
+        if self.consumers.contains_key(destination) {
+            self.blocked.insert(destination.clone());
         }
     }
 
@@ -212,8 +212,8 @@ impl Streams {
         self.congested.insert(replica);
     }
 
-    /// Returns the audiences that have waited for the end of any congestion.
-    pub fn end_congestion(&mut self, replica: u64) -> BTreeSet<Audience> {
+    /// Returns the destinations that have waited for the end of any congestion.
+    pub fn end_congestion(&mut self, replica: u64) -> BTreeSet<Destination> {
         self.congested.remove(&replica);
         std::mem::take(&mut self.blocked)
     }
@@ -223,9 +223,11 @@ impl Streams {
     /// A reminder goes to a stream of the host that owns its actor, because any other host would have to forward it. If
     /// the owner is unknown or congested, the job goes to `next`, the regular choice of the round robin.
     pub fn choose(&mut self, target: &Target, next: StreamId) -> StreamId {
-        let Some(Consumers { all, hosts, addressed }) = self.consumers.get_mut(&target.audience) else { return next };
+        let Some(Consumers { all, hosts, addressed }) = self.consumers.get_mut(&target.destination) else {
+            return next;
+        };
         if (2..=MAX_HOSTS).contains(&hosts.len()) && *addressed == all.streams.len() {
-            let actor = match self.list.authority(Some(&target.audience.namespace)) {
+            let actor = match self.list.authority(Some(&target.destination.namespace)) {
                 Authority::Ring => Actor::on_ring(&target.actor_id),
                 Authority::Scheduler(_) => Actor::Rendezvous(&target.actor_id),
             };
@@ -272,14 +274,14 @@ impl Streams {
         None
     }
 
-    pub fn under_way(&self) -> impl Iterator<Item = (StreamId, Trigger)> {
-        self.open.iter().flat_map(|(id, stream)| stream.under_way.iter().map(move |trigger| (*id, *trigger)))
+    pub fn in_flight(&self) -> impl Iterator<Item = (StreamId, Trigger)> {
+        self.open.iter().flat_map(|(id, stream)| stream.in_flight.iter().map(move |trigger| (*id, *trigger)))
     }
 }
 
-/// Removes a stream from the active consumers of an audience.
-fn leave(consumers: &mut HashMap<Audience, Consumers>, audience: &Audience, id: StreamId, watch: &Watch) {
-    let Some(Consumers { all, hosts, addressed }) = consumers.get_mut(audience) else { return };
+/// Removes a stream from the active consumers of a destination.
+fn leave(consumers: &mut HashMap<Destination, Consumers>, destination: &Destination, id: StreamId, watch: &Watch) {
+    let Some(Consumers { all, hosts, addressed }) = consumers.get_mut(destination) else { return };
     all.streams.remove(&id);
     if let Some(address) = &watch.actor_address
         && let Some((_, own)) = hosts.get_mut(address)
@@ -291,7 +293,7 @@ fn leave(consumers: &mut HashMap<Audience, Consumers>, audience: &Audience, id: 
         }
     }
     if all.streams.is_empty() {
-        consumers.remove(audience);
+        consumers.remove(destination);
     }
 }
 

@@ -28,9 +28,9 @@ pub enum Recipients {
 }
 
 /// The group of sidecars that may get a job: those of one app, or the hosts of one actor type, in one namespace. Queues
-/// and quotas are kept per audience.
+/// and quotas are kept per destination.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub struct Audience {
+pub struct Destination {
     pub namespace: Arc<str>,
     pub recipients: Recipients,
 }
@@ -38,7 +38,7 @@ pub struct Audience {
 /// The app or the actor that a job is for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Target {
-    pub audience: Audience,
+    pub destination: Destination,
     /// Id of the actor; empty for jobs of an app.
     pub actor_id: Arc<str>,
 }
@@ -56,8 +56,8 @@ pub enum InvalidName {
     Control(String),
 }
 
-impl Audience {
-    /// The common prefix of the keys of all jobs for this audience.
+impl Destination {
+    /// The common prefix of the keys of all jobs for this destination.
     pub fn prefix(&self) -> String {
         let (kind, name) = match &self.recipients {
             Recipients::App(id) => ("app", id),
@@ -77,14 +77,15 @@ impl Target {
             "app" => (Recipients::App(name), Arc::default()),
             _ => (Recipients::ActorType(name), parts.next()?.into()),
         };
-        Some(Self { audience: Audience { namespace, recipients }, actor_id }).filter(|it| key.starts_with(&it.prefix()))
+        Some(Self { destination: Destination { namespace, recipients }, actor_id })
+            .filter(|it| key.starts_with(&it.prefix()))
     }
 
     /// The common prefix of the keys of this target's jobs. A key is this prefix followed by the job's name.
     pub fn prefix(&self) -> String {
-        match self.audience.recipients {
-            Recipients::App(_) => self.audience.prefix(),
-            Recipients::ActorType(_) => self.audience.prefix() + &self.actor_id + SEPARATOR,
+        match self.destination.recipients {
+            Recipients::App(_) => self.destination.prefix(),
+            Recipients::ActorType(_) => self.destination.prefix() + &self.actor_id + SEPARATOR,
         }
     }
 

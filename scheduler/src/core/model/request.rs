@@ -50,7 +50,7 @@ impl FailurePolicy {
     /// Time to wait after this many failures of a tick; `None` if the tick is given up.
     pub(in crate::core) fn pause(self, failures: u32) -> Option<SignedDuration> {
         match self {
-            Self::Constant { interval, max_retries } if max_retries.is_none_or(|most| failures <= most) => {
+            Self::Constant { interval, max_retries } if max_retries.is_none_or(|max| failures <= max) => {
                 Some(if failures > QUICK_RETRIES { interval.max(SHORTEST_RETRY) } else { interval })
             }
             Self::Constant { .. } | Self::Drop => None,

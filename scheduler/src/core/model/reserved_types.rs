@@ -6,7 +6,7 @@
 use identity::may_host;
 use jiff::{SignedDuration, Timestamp};
 
-use super::key::{Audience, Recipients};
+use super::key::{Destination, Recipients};
 use super::point_in_time;
 use super::request::{FailurePolicy, Request, SHORTEST_RETRY};
 
@@ -40,26 +40,26 @@ impl ForeignType {
     }
 }
 
-/// Whether `audience` is one of the actor types with which daprd's workflow engine runs an app's workflows.
-pub(in crate::core) fn is_of_workflows(audience: &Audience) -> bool {
-    let Recipients::ActorType(name) = &audience.recipients else { return false };
+/// Whether `destination` is one of the actor types with which daprd's workflow engine runs an app's workflows.
+pub(in crate::core) fn is_of_workflows(destination: &Destination) -> bool {
+    let Recipients::ActorType(name) = &destination.recipients else { return false };
     name.starts_with(RESERVED) && name.rsplit_once('.').is_some_and(|(_, kind)| OF_WORKFLOWS.contains(&kind))
 }
 
 /// The two actor types whose reminders run an app's workflow steps and activities. The engine's other reminders only
 /// clean up.
-pub fn workflow_audiences(namespace: &str, app_id: &str) -> [Audience; 2] {
+pub fn workflow_destinations(namespace: &str, app_id: &str) -> [Destination; 2] {
     ["workflow", "activity"].map(|kind| {
         let recipients = Recipients::ActorType(format!("{RESERVED}{namespace}.{app_id}.{kind}").into());
-        Audience { namespace: namespace.into(), recipients }
+        Destination { namespace: namespace.into(), recipients }
     })
 }
 
 /// Splits a reserved actor type into the id of its app and its last part, such as `workflow`. `None` for other
-/// audiences.
-pub(in crate::core) fn app_of_workflows(audience: &Audience) -> Option<(&str, &str)> {
-    let Recipients::ActorType(name) = &audience.recipients else { return None };
-    name.strip_prefix(RESERVED)?.strip_prefix(&*audience.namespace)?.strip_prefix('.')?.rsplit_once('.')
+/// destinations.
+pub(in crate::core) fn app_of_workflows(destination: &Destination) -> Option<(&str, &str)> {
+    let Recipients::ActorType(name) = &destination.recipients else { return None };
+    name.strip_prefix(RESERVED)?.strip_prefix(&*destination.namespace)?.strip_prefix('.')?.rsplit_once('.')
 }
 
 /// Whether this reminder is the result of an activity, which every app of the namespace may create but not overwrite.

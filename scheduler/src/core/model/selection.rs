@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::job::Spec;
-use super::key::{Audience, Recipients, Target};
+use super::key::{Destination, Recipients, Target};
 
 /// Selects the jobs whose keys begin with `prefix`. The default selects all jobs.
 ///
@@ -13,7 +13,7 @@ use super::key::{Audience, Recipients, Target};
 pub struct Selection {
     pub prefix: String,
     /// If set, selects only jobs for this app or actor type.
-    pub audience: Option<Audience>,
+    pub destination: Option<Destination>,
     /// If set, selects only reminders for this actor.
     pub actor_id: Option<Arc<str>>,
 }
@@ -22,9 +22,9 @@ impl Selection {
     /// The jobs of a target; without an actor id, those of all actors of the type.
     pub fn of(target: &Target) -> Self {
         let is_whole_type = target.actor_id.is_empty();
-        let prefix = if is_whole_type { target.audience.prefix() } else { target.prefix() };
+        let prefix = if is_whole_type { target.destination.prefix() } else { target.prefix() };
         let actor_id = (!is_whole_type).then(|| target.actor_id.clone());
-        Self { prefix, audience: Some(target.audience.clone()), actor_id }
+        Self { prefix, destination: Some(target.destination.clone()), actor_id }
     }
 
     /// Restricts the selection to names that begin with `name`.
@@ -37,22 +37,22 @@ impl Selection {
     /// Selects the reminders of all actors of the target's type whose ids begin with the target's actor id. The app id
     /// or actor type must still match exactly, because a prefix of it would reach the jobs of other apps.
     pub fn with_id_prefix(target: &Target) -> Self {
-        let prefix = target.audience.prefix() + &target.actor_id;
-        Self { prefix, audience: Some(target.audience.clone()), actor_id: None }
+        let prefix = target.destination.prefix() + &target.actor_id;
+        Self { prefix, destination: Some(target.destination.clone()), actor_id: None }
     }
 
     /// Returns two selections that cover a whole namespace: the jobs of its apps, and the reminders of its actors.
     pub fn namespace(namespace: &Arc<str>) -> [Self; 2] {
         [Recipients::App("".into()), Recipients::ActorType("".into())].map(|recipients| {
-            let mut prefix = Audience { namespace: namespace.clone(), recipients }.prefix();
+            let mut prefix = Destination { namespace: namespace.clone(), recipients }.prefix();
             prefix.truncate(prefix.len() - 2);
-            Self { prefix, audience: None, actor_id: None }
+            Self { prefix, destination: None, actor_id: None }
         })
     }
 
-    /// Whether a job passes the filters for audience and actor id. The caller must already have matched the prefix.
+    /// Whether a job passes the filters for destination and actor id. The caller must already have matched the prefix.
     pub(in crate::core) fn includes(&self, spec: &Spec) -> bool {
-        self.audience.as_ref().is_none_or(|audience| *audience == spec.target.audience)
+        self.destination.as_ref().is_none_or(|destination| *destination == spec.target.destination)
             && self.actor_id.as_ref().is_none_or(|id| *id == spec.target.actor_id)
     }
 }

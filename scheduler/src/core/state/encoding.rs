@@ -7,7 +7,7 @@ use jiff::{SignedDuration, Timestamp};
 use proto::jobs::v1 as encoded;
 
 use crate::core::model::job::{Job, Spec, Trigger, Upload, UploadId, Version};
-use crate::core::model::key::{Audience, Recipients, Target};
+use crate::core::model::key::{Destination, Recipients, Target};
 use crate::core::model::plan::{Begin, Counter, Plan, Progress};
 use crate::core::model::request::{FailurePolicy, Request};
 
@@ -40,12 +40,12 @@ pub fn write_spec(spec: &Spec) -> encoded::Spec {
     let retries = match request.failure_policy {
         Some(FailurePolicy::Constant { interval, max_retries }) => {
             let (seconds, nanos) = (interval.as_secs(), interval.subsec_nanos());
-            Some(encoded::Retries { interval: Some(prost_types::Duration { seconds, nanos }), most: max_retries })
+            Some(encoded::Retries { interval: Some(prost_types::Duration { seconds, nanos }), max: max_retries })
         }
         Some(FailurePolicy::Drop) | None => None,
     };
     encoded::Spec {
-        audience: Some(write_audience(&spec.target.audience)),
+        destination: Some(write_destination(&spec.target.destination)),
         actor_id: spec.target.actor_id.to_string(),
         name: spec.name().to_owned(),
         concurrency_key: spec.concurrency_key.as_deref().map(str::to_owned),
@@ -66,10 +66,10 @@ pub fn read_spec(spec: Option<encoded::Spec>) -> Result<Spec, Unreadable> {
     let spec = spec.ok_or(Unreadable::Missing("the specification of a job"))?;
     // Converting an empty string would allocate, while `Arc::default` does not.
     let actor_id: Arc<str> = if spec.actor_id.is_empty() { Arc::default() } else { spec.actor_id.into() };
-    let target = Target { audience: read_audience(spec.audience)?, actor_id };
+    let target = Target { destination: read_destination(spec.destination)?, actor_id };
     let failure_policy = match spec.retries {
-        Some(encoded::Retries { interval, most }) => {
-            FailurePolicy::Constant { interval: read_duration(interval.unwrap_or_default()), max_retries: most }
+        Some(encoded::Retries { interval, max }) => {
+            FailurePolicy::Constant { interval: read_duration(interval.unwrap_or_default()), max_retries: max }
         }
         None => FailurePolicy::Drop,
     };
@@ -102,21 +102,22 @@ pub fn read_upload(encoded::Upload { id, size }: encoded::Upload) -> Upload {
     Upload { id: UploadId(id), size: size.try_into().unwrap_or(usize::MAX) }
 }
 
-pub fn write_audience(Audience { namespace, recipients }: &Audience) -> encoded::Audience {
+pub fn write_destination(Destination { namespace, recipients }: &Destination) -> encoded::Destination {
     let recipients = match recipients {
-        Recipients::App(id) => encoded::audience::Recipients::App(id.to_string()),
-        Recipients::ActorType(name) => encoded::audience::Recipients::ActorType(name.to_string()),
+        Recipients::App(id) => encoded::destination::Recipients::App(id.to_string()),
+        Recipients::ActorType(name) => encoded::destination::Recipients::ActorType(name.to_string()),
     };
-    encoded::Audience { namespace: namespace.to_string(), recipients: Some(recipients) }
+    encoded::Destination { namespace: namespace.to_string(), recipients: Some(recipients) }
 }
 
-pub fn read_audience(audience: Option<encoded::Audience>) -> Result<Audience, Unreadable> {
-    let encoded::Audience { namespace, recipients } = audience.ok_or(Unreadable::Missing("the audience of a job"))?;
+pub fn read_destination(destination: Option<encoded::Destination>) -> Result<Destination, Unreadable> {
+    let encoded::Destination { namespace, recipients } =
+        destination.ok_or(Unreadable::Missing("the audience of a job"))?;
     let recipients = match recipients.ok_or(Unreadable::Missing("the app or actor type of a job"))? {
-        encoded::audience::Recipients::App(id) => Recipients::App(id.into()),
-        encoded::audience::Recipients::ActorType(name) => Recipients::ActorType(name.into()),
+        encoded::destination::Recipients::App(id) => Recipients::App(id.into()),
+        encoded::destination::Recipients::ActorType(name) => Recipients::ActorType(name.into()),
     };
-    Ok(Audience { namespace: namespace.into(), recipients })
+    Ok(Destination { namespace: namespace.into(), recipients })
 }
 
 pub fn write_progress(Progress { counter, tick, due }: &Progress) -> encoded::Progress {

@@ -95,9 +95,9 @@ mod tests {
 
     #[test]
     fn the_oldest_requests_are_forgotten_first() {
-        let most = u64::try_from(MAX_REMEMBERED).expect("small");
-        let recent: RecentRequests = (0..=most).map(RequestId).collect();
-        assert!(!recent.has(RequestId(0)) && recent.has(RequestId(1)) && recent.has(RequestId(most)));
+        let max = u64::try_from(MAX_REMEMBERED).expect("small");
+        let recent: RecentRequests = (0..=max).map(RequestId).collect();
+        assert!(!recent.has(RequestId(0)) && recent.has(RequestId(1)) && recent.has(RequestId(max)));
         assert_eq!((recent.ids.len(), recent.ids().count()), (MAX_REMEMBERED, MAX_REMEMBERED));
     }
 }

@@ -9,17 +9,17 @@ use super::encoding::{self, Unreadable};
 use super::layout;
 use super::rows::{Bytes, DiskError, Rows, end_of};
 use crate::core::model::job::{Job, PART, Spec, Trigger, Upload, Version};
-use crate::core::model::key::Audience;
+use crate::core::model::key::Destination;
 use crate::core::model::selection::Selection;
 
 /// Maximum number of parked jobs that a read reports. A parked job is never due, because its schedule cannot be parsed.
 const MAX_PARKED: usize = 100;
 
-/// The dispatcher's request to read the next jobs of an audience (an app or actor type), in the order of their due
+/// The dispatcher's request to read the next jobs of a destination (an app or actor type), in the order of their due
 /// times.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Read {
-    pub audience: Audience,
+    pub destination: Destination,
     /// A sequence number that tells this read from earlier ones.
     pub number: u64,
     /// The position at which to start, inclusive.
@@ -27,8 +27,8 @@ pub struct Read {
     /// Jobs that are due after this time are left out.
     pub until: Timestamp,
     /// Size in bytes after which no more jobs are added.
-    pub most: usize,
-    /// If set, exactly these jobs are read, as stubs without large content, and `from`, `until` and `most` are ignored.
+    pub max: usize,
+    /// If set, exactly these jobs are read, as stubs without large content, and `from`, `until` and `max` are ignored.
     pub only: Option<Limited>,
 }
 
@@ -46,7 +46,7 @@ pub struct Portion {
     pub jobs: Vec<Arc<Job>>,
     /// Where the next read begins; `None` if there are no more jobs.
     pub next: Option<Trigger>,
-    /// The audience's parked jobs, which are never due. Only a read from the very beginning reports them here.
+    /// The destination's parked jobs, which are never due. Only a read from the very beginning reports them here.
     pub parked: Vec<Arc<Job>>,
 }
 
@@ -81,9 +81,9 @@ impl JobView {
         self.last_version
     }
 
-    /// Total size in bytes of the jobs for an audience.
-    pub fn size_of(&self, audience: &Audience) -> usize {
-        let size = self.rows.get(&layout::size(audience)).and_then(|size| size.first_chunk().copied());
+    /// Total size in bytes of the jobs for a destination.
+    pub fn size_of(&self, destination: &Destination) -> usize {
+        let size = self.rows.get(&layout::size(destination)).and_then(|size| size.first_chunk().copied());
         size.map_or(0, |size| u64::from_be_bytes(size).try_into().unwrap_or(usize::MAX))
     }
 
@@ -157,12 +157,13 @@ impl JobView {
 
     pub fn read(&self, read: Read) -> Portion {
         if let Some(Limited { triggers, .. }) = &read.only {
-            let stub = |trigger| Some(self.get_listed(&self.rows.get(&layout::due(&read.audience, trigger))?)?.stub());
+            let stub =
+                |trigger| Some(self.get_listed(&self.rows.get(&layout::due(&read.destination, trigger))?)?.stub());
             return Portion { jobs: triggers.iter().filter_map(stub).collect(), read, next: None, parked: Vec::new() };
         }
         let (mut jobs, mut size, mut next) = (Vec::new(), 0, None);
-        for (trigger, key) in self.by_time(&read.audience, &read.from) {
-            if trigger.due > read.until || size >= read.most {
+        for (trigger, key) in self.by_time(&read.destination, &read.from) {
+            if trigger.due > read.until || size >= read.max {
                 next = Some(trigger);
                 break;
             }
@@ -172,29 +173,29 @@ impl JobView {
         }
         let mut parked = Vec::new();
         if read.from == Trigger::FIRST && next.is_some() {
-            let never = self.by_time(&read.audience, &Trigger::at(Timestamp::MAX, Version(0)));
+            let never = self.by_time(&read.destination, &Trigger::at(Timestamp::MAX, Version(0)));
             parked.extend(never.take(MAX_PARKED).filter_map(|(_, key)| self.get_listed(&key)));
         }
         Portion { read, jobs, next, parked }
     }
 
-    /// All audiences that have jobs.
-    pub fn audiences(&self) -> impl Iterator<Item = Audience> {
+    /// All destinations that have jobs.
+    pub fn destinations(&self) -> impl Iterator<Item = Destination> {
         let rows = self.rows.range(layout::SIZES, end_of(layout::SIZES));
         rows.filter_map(|(key, _)| layout::read_size(&key))
     }
 
-    /// The due-time index entries of an audience's jobs that are due by `now`, the earliest first.
-    pub fn due(&self, audience: &Audience, now: Timestamp) -> impl Iterator<Item = Trigger> {
-        self.by_time(audience, &Trigger::FIRST)
+    /// The due-time index entries of a destination's jobs that are due by `now`, the earliest first.
+    pub fn due(&self, destination: &Destination, now: Timestamp) -> impl Iterator<Item = Trigger> {
+        self.by_time(destination, &Trigger::FIRST)
             .map(|(trigger, _)| trigger)
             .take_while(move |trigger| trigger.due <= now)
     }
 
-    /// Scans the due-time index of an audience from `from` on. Yields the position and the key of each job, the
+    /// Scans the due-time index of a destination from `from` on. Yields the position and the key of each job, the
     /// earliest first.
-    fn by_time(&self, audience: &Audience, from: &Trigger) -> impl Iterator<Item = (Trigger, Bytes)> + use<'_> {
-        let rows = self.rows.range(&layout::due(audience, from), end_of(&layout::all_due(audience)));
+    fn by_time(&self, destination: &Destination, from: &Trigger) -> impl Iterator<Item = (Trigger, Bytes)> + use<'_> {
+        let rows = self.rows.range(&layout::due(destination, from), end_of(&layout::all_due(destination)));
         rows.filter_map(|(place, key)| Some((layout::read_due(&place)?, key)))
     }
 

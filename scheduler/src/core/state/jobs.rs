@@ -17,7 +17,7 @@ use super::rows::Rows;
 use super::sizes::{NoRoom, Quotas, Sizes, Usage, subtract};
 use super::{encoding, layout};
 use crate::core::model::job::{Job, PART, Spec, Trigger, Upload, UploadId, Version};
-use crate::core::model::key::{self, Audience, Target};
+use crate::core::model::key::{self, Destination, Target};
 use crate::core::model::plan::{Begin, Plan, Progress};
 use crate::core::model::request::Request;
 
@@ -107,7 +107,7 @@ impl JobRecord {
         let (mut content, mut namespace): (Arc<[u8]>, Arc<str>) = Default::default();
         if let Self::Put { spec, .. } = self {
             let spec = Arc::make_mut(spec);
-            (content, namespace) = (std::mem::take(&mut spec.content), spec.target.audience.namespace.clone());
+            (content, namespace) = (std::mem::take(&mut spec.content), spec.target.destination.namespace.clone());
             spec.upload = Some(Upload { id, size: content.len() }).filter(|upload| upload.size > 0);
         }
         (0..content.len()).step_by(PART).map(move |from| {
@@ -241,13 +241,13 @@ impl Jobs {
     ) -> Result<(), NoRoom> {
         let mut added = Vec::new();
         for spec in specs {
-            let audience = &spec.target.audience;
+            let destination = &spec.target.destination;
             let used = Usage {
                 total: self.size,
-                namespace: self.sizes.get(&audience.namespace).copied().unwrap_or_default(),
-                audience: if quotas.limits_each() { self.size_of(audience) } else { 0 },
+                namespace: self.sizes.get(&destination.namespace).copied().unwrap_or_default(),
+                destination: if quotas.limits_each() { self.size_of(destination) } else { 0 },
             };
-            let used = used + others.usage(audience);
+            let used = used + others.usage(destination);
             let is_largest = || self.sizes.values().all(|size| *size <= used.namespace);
             // The parts of an upload already count in the totals of the store and the namespace, but not yet in that of
             // the app or actor type.
@@ -257,13 +257,13 @@ impl Jobs {
             };
             let room = check(0).or_else(|no_room| check(self.get(&spec.key).ok_or(no_room)?.spec.size()));
             if let Err(no_room) = room {
-                for (audience, size) in added {
-                    others.subtract(audience, size);
+                for (destination, size) in added {
+                    others.subtract(destination, size);
                 }
                 return Err(no_room);
             }
-            others.add(audience, spec.inline_size());
-            added.push((audience, spec.inline_size()));
+            others.add(destination, spec.inline_size());
+            added.push((destination, spec.inline_size()));
         }
         Ok(())
     }
@@ -352,7 +352,7 @@ impl Jobs {
         let rows = &mut self.view.rows;
         let value = after.as_ref().map(|job| encoding::write_job(job).encode_to_vec().into());
         rows.set(layout::job(&before.as_ref().or(after.as_ref())?.spec.key).into(), value, before.is_some());
-        let due = |job: &Job| layout::due(&job.spec.target.audience, &job.trigger()).into();
+        let due = |job: &Job| layout::due(&job.spec.target.destination, &job.trigger()).into();
         if let Some(job) = &before {
             rows.set(due(job), None, true);
         }
@@ -362,23 +362,23 @@ impl Jobs {
         let version = |job: &Option<Arc<Job>>| job.as_ref().map(|job| job.version);
         if version(&before) != version(&after) {
             if let Some(job) = &after {
-                self.count(&job.spec.target.audience, job.spec.size(), 0);
+                self.count(&job.spec.target.destination, job.spec.size(), 0);
             }
             if let Some(job) = &before {
-                self.count(&job.spec.target.audience, 0, job.spec.size());
+                self.count(&job.spec.target.destination, 0, job.spec.size());
                 job.spec.upload.into_iter().for_each(|upload| self.remove_parts(upload));
             }
         }
         Some(Change { before, after })
     }
 
-    fn count(&mut self, audience: &Audience, more: usize, less: usize) {
+    fn count(&mut self, destination: &Destination, more: usize, less: usize) {
         self.size = self.size + more - less;
-        *self.sizes.entry(audience.namespace.clone()).or_default() += more;
-        subtract(&mut self.sizes, &audience.namespace, less);
-        let former = self.size_of(audience);
+        *self.sizes.entry(destination.namespace.clone()).or_default() += more;
+        subtract(&mut self.sizes, &destination.namespace, less);
+        let former = self.size_of(destination);
         let size = (former + more).saturating_sub(less) as u64;
         let value = (size > 0).then(|| size.to_be_bytes().into());
-        self.view.rows.set(layout::size(audience).into(), value, former > 0);
+        self.view.rows.set(layout::size(destination).into(), value, former > 0);
     }
 }

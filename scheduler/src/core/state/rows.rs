@@ -147,14 +147,14 @@ impl Rows {
         &mut self,
         live: usize,
     ) -> impl FnOnce() -> Result<Arc<dyn RowTable>, DiskError> + Send + use<> {
-        let is_under_way = self.saving.size > 0;
-        if self.table.is_some() && !is_under_way {
+        let is_in_progress = self.saving.size > 0;
+        if self.table.is_some() && !is_in_progress {
             self.saving = mem::take(&mut self.changed);
         }
         let rows = self.clone();
         move || {
             rows.check()?;
-            let table = rows.table.as_ref().filter(|_| !is_under_way);
+            let table = rows.table.as_ref().filter(|_| !is_in_progress);
             let table = table.ok_or_else(|| DiskError("the last checkpoint has not been written".into()))?;
             table.with(&mut rows.saving.changes(&[]), live)
         }

@@ -1,4 +1,4 @@
-//! Size quotas for jobs: for the whole store, for each namespace, and for each audience (an app or actor type).
+//! Size quotas for jobs: for the whole store, for each namespace, and for each destination (an app or actor type).
 //!
 //! A workflow stores its next reminder before the previous one is deleted, so it could not finish at a hard limit. Each
 //! quota therefore has a reserve of two *shares* of 5 % above it. New workflows may use one share, and running
@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use crate::core::cluster::room::Room;
 use crate::core::model::job::{MAX_INLINE, Spec};
-use crate::core::model::key::Audience;
+use crate::core::model::key::Destination;
 use crate::core::model::reserved_types::{ACTIVITY_RESULT, is_of_workflows};
 
 /// One share of the reserve is the quota divided by this number, but at least `MIN_SHARE` bytes.
@@ -51,19 +51,23 @@ pub enum NoRoom {
     OnVolume,
 }
 
-/// The bytes in use that a new job is checked against: in the whole store, in its namespace, and in its audience.
+/// The bytes in use that a new job is checked against: in the whole store, in its namespace, and in its destination.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::core) struct Usage {
     pub total: usize,
     pub namespace: usize,
-    pub audience: usize,
+    pub destination: usize,
 }
 
 impl Add for Usage {
     type Output = Self;
 
-    fn add(self, Self { total, namespace, audience }: Self) -> Self {
-        Self { total: self.total + total, namespace: self.namespace + namespace, audience: self.audience + audience }
+    fn add(self, Self { total, namespace, destination }: Self) -> Self {
+        Self {
+            total: self.total + total,
+            namespace: self.namespace + namespace,
+            destination: self.destination + destination,
+        }
     }
 }
 
@@ -81,7 +85,7 @@ impl Quotas {
     }
 
     /// Checks whether the job `spec` may be stored. It adds `more` bytes to the store and its namespace, and `own`
-    /// bytes to its audience. `is_largest` tells whether no other namespace uses more bytes than the job's.
+    /// bytes to its destination. `is_largest` tells whether no other namespace uses more bytes than the job's.
     pub(in crate::core) fn check(
         &self,
         spec: &Spec,
@@ -89,7 +93,7 @@ impl Quotas {
         more: usize,
         own: usize,
     ) -> Result<(), NoRoom> {
-        let shares = match is_of_workflows(&spec.target.audience) {
+        let shares = match is_of_workflows(&spec.target.destination) {
             true if spec.name().starts_with("start") => 1,
             true => 2,
             false => 0,
@@ -111,7 +115,11 @@ impl Quotas {
         }
         // Other apps may store the results of activities, and must not use up this app's reserve with them.
         let shares = if spec.name().starts_with(ACTIVITY_RESULT) { 0 } else { shares };
-        if own > 0 && used.audience + own > with(self.each, shares) { Err(NoRoom::OfEach(self.each)) } else { Ok(()) }
+        if own > 0 && used.destination + own > with(self.each, shares) {
+            Err(NoRoom::OfEach(self.each))
+        } else {
+            Ok(())
+        }
     }
 }
 
@@ -120,32 +128,32 @@ impl Quotas {
 pub struct Sizes {
     total: usize,
     by_namespace: HashMap<Arc<str>, usize>,
-    by_audience: HashMap<Audience, usize>,
+    by_destination: HashMap<Destination, usize>,
 }
 
 impl Sizes {
-    pub(in crate::core) fn usage(&self, audience: &Audience) -> Usage {
+    pub(in crate::core) fn usage(&self, destination: &Destination) -> Usage {
         Usage {
             total: self.total,
-            namespace: self.by_namespace.get(&audience.namespace).copied().unwrap_or_default(),
-            audience: self.by_audience.get(audience).copied().unwrap_or_default(),
+            namespace: self.by_namespace.get(&destination.namespace).copied().unwrap_or_default(),
+            destination: self.by_destination.get(destination).copied().unwrap_or_default(),
         }
     }
 
-    pub fn audiences(&self) -> impl Iterator<Item = &Audience> {
-        self.by_audience.keys()
+    pub fn destinations(&self) -> impl Iterator<Item = &Destination> {
+        self.by_destination.keys()
     }
 
-    pub(in crate::core) fn add(&mut self, audience: &Audience, size: usize) {
+    pub(in crate::core) fn add(&mut self, destination: &Destination, size: usize) {
         self.total += size;
-        *self.by_namespace.entry(audience.namespace.clone()).or_default() += size;
-        *self.by_audience.entry(audience.clone()).or_default() += size;
+        *self.by_namespace.entry(destination.namespace.clone()).or_default() += size;
+        *self.by_destination.entry(destination.clone()).or_default() += size;
     }
 
-    pub(in crate::core) fn subtract(&mut self, audience: &Audience, size: usize) {
+    pub(in crate::core) fn subtract(&mut self, destination: &Destination, size: usize) {
         self.total -= size;
-        subtract(&mut self.by_namespace, &audience.namespace, size);
-        subtract(&mut self.by_audience, audience, size);
+        subtract(&mut self.by_namespace, &destination.namespace, size);
+        subtract(&mut self.by_destination, destination, size);
     }
 }
 

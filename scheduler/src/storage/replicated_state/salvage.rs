@@ -133,7 +133,7 @@ impl Salvage {
         };
         if let Some(mut upload) = job.spec.upload {
             // Use a new upload id, because replaying the log may add the same parts again under the old one.
-            let (former, namespace) = (upload.id, job.spec.target.audience.namespace.clone());
+            let (former, namespace) = (upload.id, job.spec.target.destination.namespace.clone());
             upload.id = UploadId(rand::random());
             for part in 0..upload.size.div_ceil(PART) {
                 let Ok(Some(data)) = table.get(&layout::part(former, part)) else {

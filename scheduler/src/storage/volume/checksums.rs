@@ -64,7 +64,7 @@ pub fn replace(file: &Path, content: &[u8]) -> io::Result<()> {
 /// skipped. `read` is called with the size of each chunk, and returns whether to continue.
 pub fn verify_tables(tree: &Tree, read: &mut dyn FnMut(usize) -> bool) -> Result<(), Fault> {
     // Verify the list only if no merge or checkpoint is running, because either would replace it.
-    if let (Some(_merge), Some(_checkpoint)) = (tree.turn.try_lock(), tree.writing.try_lock()) {
+    if let (Some(_merge), Some(_checkpoint)) = (tree.merge_lock.try_lock(), tree.writing.try_lock()) {
         verify_list(tree.path())?;
     }
     let tables = || -> Vec<_> {

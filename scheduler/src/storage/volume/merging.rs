@@ -63,7 +63,7 @@ impl Tree {
 
     /// Runs the merges that are due. With `is_urgent`, levels are merged even if the result may not fit on the volume.
     pub fn merge(&self, is_urgent: bool) -> lsm_tree::Result<()> {
-        let _turn = self.turn.lock();
+        let _guard = self.merge_lock.lock();
         self.remove_unread_files()?;
         let strategy = Arc::new(Leveled::default().with_table_target_size(FILE_SIZE));
         let levels_fit = || self.fits(self.rows.disk_space().min(LEVEL_STEP));

@@ -40,7 +40,7 @@ pub struct Tree {
     tables: Mutex<Vec<Weak<Version>>>,
     pub merging: Mutex<Merging>,
     /// Held during a merge, so that only one runs at a time.
-    pub turn: Mutex<()>,
+    pub merge_lock: Mutex<()>,
     /// Locked while a checkpoint is written.
     pub writing: Mutex<()>,
     place: Place,
@@ -87,8 +87,8 @@ impl Tree {
         let first = rows.get_highest_persisted_seqno().unwrap_or_default() + 1;
         next.set(first);
         visible.set(first);
-        let (tables, merging, turn, writing) = Default::default();
-        Ok(Arc::new(Self { number, rows, visible, tables, merging, turn, writing, place }))
+        let (tables, merging, merge_lock, writing) = Default::default();
+        Ok(Arc::new(Self { number, rows, visible, tables, merging, merge_lock, writing, place }))
     }
 
     pub fn keep(&self, is_kept: bool) {

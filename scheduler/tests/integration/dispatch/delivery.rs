@@ -172,7 +172,7 @@ fn a_waiting_job_that_is_replaced_or_deleted_never_fires() {
 }
 
 #[test]
-fn a_job_replaced_while_under_way_is_delivered_once_in_each_version() {
+fn a_job_replaced_while_in_flight_is_delivered_once_in_each_version() {
     let mut model = Model::silent();
     model.open(&[&app("a")]);
     model.schedule(&app("a"), "job", once("0s"));
@@ -185,7 +185,7 @@ fn a_job_replaced_while_under_way_is_delivered_once_in_each_version() {
 }
 
 #[test]
-fn a_job_deleted_while_under_way_does_not_come_back_when_its_stream_ends() {
+fn a_job_deleted_while_in_flight_does_not_come_back_when_its_stream_ends() {
     let mut model = Model::silent();
     let stream = model.open(&[&app("a")]);
     model.schedule(&app("a"), "job", once("0s"));

@@ -75,7 +75,8 @@ fn crowd(count: usize, size: usize) -> (Jobs, Dispatcher) {
 
 /// Opens a stream, and reads the jobs for it. Returns the commands that follow.
 fn open(dispatcher: &mut Dispatcher, jobs: &Jobs, number: u64, target: &Target) -> Vec<Command> {
-    let (now, watch) = (at(start() + HOLD), Watch { audiences: vec![target.audience.clone()], ..Watch::default() });
+    let (now, watch) =
+        (at(start() + HOLD), Watch { destinations: vec![target.destination.clone()], ..Watch::default() });
     let commands = dispatcher.step(now, Event::opened(StreamId { replica: 0, number }, watch.into(), false, vec![]));
     let Some(Command::Read(read)) = commands.into_iter().next() else { unreachable!("the jobs are not read") };
     dispatcher.step(now, Event::Read(jobs.read(read)))
@@ -84,7 +85,7 @@ fn open(dispatcher: &mut Dispatcher, jobs: &Jobs, number: u64, target: &Target) 
 #[test]
 fn a_crowd_of_due_jobs_delays_other_apps_and_namespaces_by_one_delivery() {
     let mut elsewhere = app("a");
-    elsewhere.audience.namespace = "other".into();
+    elsewhere.destination.namespace = "other".into();
     for other in [app("b"), elsewhere] {
         let (mut jobs, mut dispatcher) = crowd(4 * MAX_AT_ONCE, 0);
         let now = at(start() + HOLD);

@@ -57,7 +57,7 @@ fn settle_late(model: &mut Model) {
 }
 
 #[test]
-fn a_job_whose_result_is_logged_while_it_is_under_way_again_does_not_overlap_itself() {
+fn a_job_whose_result_is_logged_while_it_is_in_flight_again_does_not_overlap_itself() {
     let mut model = Model::silent();
     model.open(&[&app("a")]);
     model.schedule(&app("a"), "job", every("@every 1s"));

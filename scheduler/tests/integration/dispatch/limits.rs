@@ -17,19 +17,19 @@ impl Model {
 
 #[test]
 fn a_waiting_job_starts_when_a_result_or_the_end_of_a_stream_makes_room() {
-    for (limit, most) in [(1, 1), (2, 2)] {
+    for (limit, max) in [(1, 1), (2, 2)] {
         let mut model = Model::silent();
         let kind = actor("t", "");
         let first = model.open_limited(&[&kind], &[(&kind, None, limit)]);
         model.start("t", "w", 10);
-        assert_eq!(model.delivered.len(), most);
+        assert_eq!(model.delivered.len(), max);
         model.answer_nth(0, Outcome::Success);
-        assert_eq!(model.delivered.len(), most + 1);
+        assert_eq!(model.delivered.len(), max + 1);
         model.answer_nth(1, Outcome::Failed);
-        assert_eq!(model.delivered.len(), most + 2);
+        assert_eq!(model.delivered.len(), max + 2);
         model.open_limited(&[&kind], &[(&kind, None, limit)]);
         model.close(first);
-        assert_eq!(model.delivered.len(), 2 * most + 2);
+        assert_eq!(model.delivered.len(), 2 * max + 2);
     }
 }
 
@@ -105,7 +105,7 @@ fn while_sidecars_declare_different_limits_the_lowest_counts() {
 }
 
 #[test]
-fn limits_report_what_is_under_way_what_waits_and_what_had_to_wait() {
+fn limits_report_what_is_in_flight_what_waits_and_what_had_to_wait() {
     let mut model = Model::silent();
     let kind = actor("t", "");
     model.open_limited(&[&kind], &[(&kind, None, 2), (&kind, Some("a"), 1)]);

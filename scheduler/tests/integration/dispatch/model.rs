@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
 use scheduler::core::{
-    AlreadyExists, Audience, Command, Counter, DeliveryTracker, Dispatcher, Event, Existing, JobRecord, Jobs, Limit,
+    AlreadyExists, Command, Counter, DeliveryTracker, Destination, Dispatcher, Event, Existing, JobRecord, Jobs, Limit,
     Now, Outcome, Recipients, Request, Selection, Spec, StreamId, Target, UnknownId, WINDOW, Watch,
 };
 
@@ -24,14 +24,14 @@ pub const fn seconds(seconds: i64) -> SignedDuration {
 
 pub fn app(id: &str) -> Target {
     Target {
-        audience: Audience { namespace: "ns".into(), recipients: Recipients::App(id.into()) },
+        destination: Destination { namespace: "ns".into(), recipients: Recipients::App(id.into()) },
         actor_id: "".into(),
     }
 }
 
 pub fn actor(kind: &str, id: &str) -> Target {
     Target {
-        audience: Audience { namespace: "ns".into(), recipients: Recipients::ActorType(kind.into()) },
+        destination: Destination { namespace: "ns".into(), recipients: Recipients::ActorType(kind.into()) },
         actor_id: id.into(),
     }
 }
@@ -123,7 +123,7 @@ impl Model {
         self
     }
 
-    /// Lets the leader keep only so many bytes of the jobs of an audience.
+    /// Lets the leader keep only so many bytes of the jobs of a destination.
     #[must_use]
     pub fn with_window(self, window: usize) -> Self {
         Self { window, dispatcher: self.dispatcher.with_window(window), ..self }
@@ -135,15 +135,15 @@ impl Model {
     }
 
     #[must_use]
-    pub fn with_most_under_way(self, most: usize) -> Self {
-        Self { dispatcher: self.dispatcher.with_most_under_way(most), ..self }
+    pub fn with_max_in_flight(self, max: usize) -> Self {
+        Self { dispatcher: self.dispatcher.with_max_in_flight(max), ..self }
     }
 
     /// Bytes of content that the leader and the replica with the streams keep.
     pub fn content_in_memory(&self) -> usize {
         let reported = self.tracker.report_all().into_iter();
         let tracked =
-            reported.flat_map(|event| if let Event::Opened { under_way, .. } = event { under_way } else { vec![] });
+            reported.flat_map(|event| if let Event::Opened { in_flight, .. } = event { in_flight } else { vec![] });
         let of_leader = self.dispatcher.waiting().chain(self.dispatcher.delivered()).cloned();
         tracked.chain(of_leader).map(|job| job.spec.content.len()).sum()
     }
@@ -183,8 +183,8 @@ impl Model {
         Ok(Event::Changed(change.into_iter().collect()))
     }
 
-    pub fn open(&mut self, audiences: &[&Target]) -> StreamId {
-        self.open_limited(audiences, &[])
+    pub fn open(&mut self, destinations: &[&Target]) -> StreamId {
+        self.open_limited(destinations, &[])
     }
 
     /// Opens a stream with limits: actor type, concurrency key and maximum.
@@ -192,13 +192,13 @@ impl Model {
         self.streams += 1;
         // Each stream is at another replica.
         let stream = StreamId { replica: self.streams % 3, number: self.streams };
-        let limit = |(target, concurrency_key, most): &(&Target, Option<&str>, u32)| Limit {
-            audience: target.audience.clone(),
+        let limit = |(target, concurrency_key, max): &(&Target, Option<&str>, u32)| Limit {
+            destination: target.destination.clone(),
             concurrency_key: concurrency_key.map(Into::into),
-            most: *most,
+            max: *max,
         };
-        let audiences = targets.iter().map(|target| target.audience.clone()).collect();
-        let watch = Arc::new(Watch { audiences, limits: limits.iter().map(limit).collect(), actor_address: None });
+        let destinations = targets.iter().map(|target| target.destination.clone()).collect();
+        let watch = Arc::new(Watch { destinations, limits: limits.iter().map(limit).collect(), actor_address: None });
         self.tracker.open(stream, watch.clone());
         self.feed(Event::opened(stream, watch, false, vec![]));
         stream
@@ -303,7 +303,7 @@ impl Model {
     pub fn limits(&self) -> Vec<(String, usize, usize, u64)> {
         let limits = self.dispatcher.limits().into_iter();
         let mut limits: Vec<_> =
-            limits.map(|limit| (limit.name, limit.under_way, limit.waiting, limit.throttled)).collect();
+            limits.map(|limit| (limit.name, limit.in_flight, limit.waiting, limit.throttled)).collect();
         limits.sort();
         limits
     }

@@ -2,14 +2,14 @@
 
 use jiff::SignedDuration;
 use scheduler::core::{
-    Audience, Existing, FailurePolicy, JobRecord, Jobs, MAX_KEY_LENGTH, PART, Quotas, Recipients, Request, Room,
+    Destination, Existing, FailurePolicy, JobRecord, Jobs, MAX_KEY_LENGTH, PART, Quotas, Recipients, Request, Room,
     Selection, Sizes, Spec, Target, UploadId,
 };
 
 use super::model::{Model, actor, app, every, once, put, seconds, spec, start};
 
 fn in_namespace(namespace: &str, mut target: Target) -> Target {
-    target.audience.namespace = namespace.into();
+    target.destination.namespace = namespace.into();
     target
 }
 
@@ -139,7 +139,7 @@ fn deletion_of_a_namespace_takes_jobs_and_reminders_of_exactly_that_one() {
     for selection in Selection::namespace(&"default".into()) {
         model.delete(&selection);
     }
-    assert!(model.jobs.all().all(|job| &*job.spec.target.audience.namespace != "default"));
+    assert!(model.jobs.all().all(|job| &*job.spec.target.destination.namespace != "default"));
     assert_eq!(model.jobs.all().count(), 4);
 }
 
@@ -184,8 +184,8 @@ fn names_that_are_invalid_in_paths_or_too_long_are_refused() {
     for name in ["a/b", "a\\b", "a#b", "a?b", "a\0b", "a\nb", &long] {
         assert!(app("a").key(name).is_err(), "{name:?}");
     }
-    let audience = Audience { namespace: "ns".into(), recipients: Recipients::App("a".into()) };
-    assert!(app("a").key(&"a".repeat(MAX_KEY_LENGTH - audience.prefix().len())).is_ok());
+    let destination = Destination { namespace: "ns".into(), recipients: Recipients::App("a".into()) };
+    assert!(app("a").key(&"a".repeat(MAX_KEY_LENGTH - destination.prefix().len())).is_ok());
 }
 
 /// Stores jobs of 10,000 bytes until one is refused, and returns their number.
@@ -319,7 +319,7 @@ fn the_parts_of_a_large_job_count_once_and_go_with_it() {
     let content = &jobs.whole(job.clone()).unwrap().spec.content;
     assert!(job.spec.content.is_empty() && content.len() == 2 * PART + 1);
     assert!(content.iter().enumerate().all(|(at, byte)| usize::from(*byte) == at % 251));
-    assert_eq!((jobs.size(), jobs.size_of(&app("a").audience)), (job.spec.size(), job.spec.size()));
+    assert_eq!((jobs.size(), jobs.size_of(&app("a").destination)), (job.spec.size(), job.spec.size()));
     jobs.apply(JobRecord::Delete(job.spec.key.clone())).unwrap();
     assert_eq!((jobs.whole(job), jobs.size(), jobs.rows().unsaved()), (None, 0, 0));
 }

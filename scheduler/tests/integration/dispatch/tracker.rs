@@ -21,8 +21,8 @@ fn tracker() -> (DeliveryTracker, [StreamId; 2], Jobs, Arc<Job>) {
 
 /// How many deliveries a replica would report to a new leader.
 fn kept(tracker: &DeliveryTracker) -> usize {
-    let under_way = |event| if let Event::Opened { under_way, .. } = event { under_way.len() } else { 0 };
-    tracker.report_all().into_iter().map(under_way).sum()
+    let in_flight = |event| if let Event::Opened { in_flight, .. } = event { in_flight.len() } else { 0 };
+    tracker.report_all().into_iter().map(in_flight).sum()
 }
 
 #[test]
@@ -62,8 +62,8 @@ fn deliveries_of_replaced_jobs_that_never_get_results_are_forgotten_and_their_st
         job = change.after.expect("it is stored");
     }
     for event in tracker.report_all() {
-        let Event::Opened { under_way, .. } = event else { panic!("there is no result") };
-        assert!(under_way.iter().all(|job| job.spec.content.is_empty()), "they take little memory");
+        let Event::Opened { in_flight, .. } = event else { panic!("there is no result") };
+        assert!(in_flight.iter().all(|job| job.spec.content.is_empty()), "they take little memory");
     }
     assert_eq!(tracker.overloaded(), [stream]);
     let current = tracker.start(stream, &job, &jobs).expect("the stream is open");

@@ -84,7 +84,7 @@ fn backlog(target: &Target, count: usize, size: usize, key: Option<&str>) -> imp
 }
 
 #[test]
-fn jobs_under_way_keep_no_content_and_those_that_are_taken_back_return_to_the_disk() {
+fn jobs_in_flight_keep_no_content_and_those_that_are_taken_back_return_to_the_disk() {
     let mut model = Model::silent().with_window(40_000);
     model.store_all(backlog(&app("a"), 1000, 2000, None));
     let stream = model.open(&[&app("a")]);
@@ -98,8 +98,8 @@ fn jobs_under_way_keep_no_content_and_those_that_are_taken_back_return_to_the_di
 }
 
 #[test]
-fn too_many_deliveries_stop_their_audience_and_then_their_namespace_but_for_a_few_of_each() {
-    let (mut model, targets) = (Model::silent().with_most_under_way(50), ["a", "b", "c"].map(app));
+fn too_many_deliveries_stop_their_destination_and_then_their_namespace_but_for_a_few_of_each() {
+    let (mut model, targets) = (Model::silent().with_max_in_flight(50), ["a", "b", "c"].map(app));
     for target in &targets {
         model.open(&[target]);
         model.store_all(backlog(target, 60, 0, None));
@@ -176,7 +176,7 @@ fn jobs_that_change_while_they_are_read_are_delivered_as_they_are_afterwards() {
         jobs.apply(store(name)).unwrap();
     }
     let (mut dispatcher, stream) = (lead(at(start())), StreamId { replica: 0, number: 1 });
-    let watch = Watch { audiences: vec![app("a").audience], ..Watch::default() };
+    let watch = Watch { destinations: vec![app("a").destination], ..Watch::default() };
     let commands = dispatcher.step(now, Event::opened(stream, watch.into(), false, vec![]));
     let [Command::Read(read)] = &commands[..] else { panic!("{commands:?}") };
     let mut change = |jobs: &mut Jobs, record| {

@@ -10,7 +10,7 @@ use crate::core::issuance::validity::MIN_REMAINING_SECS;
 use crate::core::keys::PrivateKey;
 
 /// Max number of certificates in an answer that are considered. Any further ones are ignored.
-const MOST: usize = 16;
+const MAX_ROOTS: usize = 16;
 
 /// The roots of `--external-trust-anchors`. Sentry accepts an external issuer only if it chains to one of them.
 #[derive(Debug)]
@@ -39,7 +39,7 @@ impl PinnedRoots {
     fn bundle(&self, answer: &str, key: &PrivateKey, now: i64) -> Result<X509Bundle, String> {
         let mut rest =
             CaCertificate::read_all(answer.as_bytes(), BundlePart::IssuerChain).map_err(|error| error.to_string())?;
-        rest.truncate(MOST);
+        rest.truncate(MAX_ROOTS);
         let issuer = rest.iter().position(|certificate| certificate.key == *key.public());
         let mut top = rest.remove(issuer.ok_or("no certificate in it has the key of the request")?);
         let mut chain = top.pem();

@@ -6,7 +6,7 @@ use crate::core::bundle::certificate_id::CertificateId;
 use crate::core::bundle::error::BundlePart;
 
 /// Max number of anchors that are kept for one pod. Anybody who creates a pod can choose its anchors.
-const MOST: usize = 16;
+const MAX_ANCHORS: usize = 16;
 
 /// The trust anchors of one sidecar, each as the digest of its public key and its NotAfter in Unix seconds.
 #[derive(Debug, Default)]
@@ -17,7 +17,7 @@ impl HeldRoots {
     /// early expiry for a real root's key.
     pub fn read(pem: &str) -> Self {
         let anchors = CaCertificate::read_all(pem.as_bytes(), BundlePart::Anchors).unwrap_or_default();
-        let genuine = anchors.iter().take(MOST).filter(|anchor| anchor.is_self_signed());
+        let genuine = anchors.iter().take(MAX_ANCHORS).filter(|anchor| anchor.is_self_signed());
         Self(genuine.map(|anchor| (CertificateId::of(anchor.key.bits()), anchor.not_after)).collect())
     }
 

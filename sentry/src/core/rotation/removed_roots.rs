@@ -12,7 +12,7 @@ use crate::core::bundle::error::BundlePart;
 use crate::core::bundle::snapshot::Snapshot;
 
 /// Max number of remembered roots. The oldest ones are dropped.
-const MOST: usize = 64;
+const MAX_ROOTS: usize = 64;
 
 #[derive(Debug, Serialize, Deserialize)]
 struct Removed {
@@ -40,7 +40,7 @@ fn read(snapshot: &Snapshot) -> Vec<Removed> {
 }
 
 fn write(snapshot: &mut Snapshot, roots: impl Iterator<Item = Removed>) {
-    let roots: Vec<_> = roots.take(MOST).collect();
+    let roots: Vec<_> = roots.take(MAX_ROOTS).collect();
     snapshot.rotation.removed_roots = serde_json::to_vec(&roots).expect("strings serialise");
 }
 

@@ -16,7 +16,7 @@ use crate::core::times::Times;
 const REMEMBERED: Duration = Duration::from_mins(15);
 /// Maximum number of absences in a namespace, on top of one for each of its streams and held hosts. Held hosts have
 /// lost their stream but are still in the table.
-const MOST: usize = 200;
+const MAX_ABSENCES: usize = 200;
 /// Maximum number of actor types stored with an absence. Only these are checked for whether the sidecar's actors have
 /// moved.
 const MAX_TYPES: usize = 16;
@@ -58,7 +58,7 @@ impl Absences {
     /// held hosts in the namespace.
     pub fn trim(&mut self, now: Moment, present: usize) {
         let mut forgotten = self.forgotten_at.expire(now);
-        if self.forgotten_at.len() > MOST + present {
+        if self.forgotten_at.len() > MAX_ABSENCES + present {
             forgotten.extend(self.forgotten_at.remove_first());
         }
         for sidecar in forgotten {
@@ -162,6 +162,6 @@ mod tests {
             machine.step(at(seq), Event::Closed { stream: StreamId { replica: 1, seq } });
         }
         let absent = absent(&machine, 500);
-        assert_eq!((absent.len(), &absent[0]), (MOST, &"h300 200".to_owned()));
+        assert_eq!((absent.len(), &absent[0]), (MAX_ABSENCES, &"h300 200".to_owned()));
     }
 }

@@ -52,19 +52,19 @@ impl Store {
         Ok(self.get(COMMITTED)?.map(codec::read_log_id).max(logged.map(codec::read_log_id)))
     }
 
-    /// Reads the entries of a range, until they have at least `most` bytes.
-    pub(super) fn entries(&self, mut range: Range<u64>, most: usize) -> Io<Vec<Entry>> {
+    /// Reads the entries of a range, until they have at least `max` bytes.
+    pub(super) fn entries(&self, mut range: Range<u64>, max: usize) -> Io<Vec<Entry>> {
         let table = self.db.begin_read()?.open_table(LOG)?;
         let (mut entries, mut bytes) = (Vec::new(), 0);
         for row in table.range(range.clone())? {
             let row = row?.1;
             bytes += row.value().len();
             entries.push(read_entry(decode(row.value())?)?);
-            if bytes >= most {
+            if bytes >= max {
                 break;
             }
         }
-        while bytes < most
+        while bytes < max
             && let Some((index, row)) = self.first_logged(range.clone())?
         {
             bytes += row.len();

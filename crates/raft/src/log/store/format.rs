@@ -15,7 +15,7 @@ use super::verdict::lost;
 use super::wal::Wal;
 use super::wal_files::{StoppedWal, list};
 use super::{FORMAT, Io, LOG_END, META, Medium, OpenError, SNAPSHOT, Store, corrupted};
-use crate::core::Health;
+use crate::core::StoreHealth;
 use crate::log::faults::Faults;
 use crate::types::StorageError;
 
@@ -41,7 +41,7 @@ impl Store {
         let Some(folder) = self.shared.folder.as_ref().filter(|_| is_due) else { return Ok(()) };
         let path = folder.display().to_string();
         let fail = |source: redb::Error| match source {
-            redb::Error::Io(error) if Faults::kind_of(&error) == Some(Health::Damaged) => {
+            redb::Error::Io(error) if Faults::kind_of(&error) == Some(StoreHealth::Damaged) => {
                 OpenError::Damaged { path: path.clone(), what: error.to_string() }
             }
             source => OpenError::Database { path: path.clone(), source: Box::new(source) },

@@ -32,19 +32,19 @@ impl Store {
         self.shared.voting_until.lock().is_some_and(|until| Instant::now() < until)
     }
 
-    /// Reads the entries in `range` from memory and the disk, stopping once they add up to at least `most` bytes.
+    /// Reads the entries in `range` from memory and the disk, stopping once they add up to at least `max` bytes.
     /// If they come from both, each part is limited by itself.
-    async fn read(&self, range: Range<u64>, most: usize) -> Result<Vec<Entry>, StorageError> {
-        let recent = self.shared.tail.lock().read(&range, most);
+    async fn read(&self, range: Range<u64>, max: usize) -> Result<Vec<Entry>, StorageError> {
+        let recent = self.shared.tail.lock().read(&range, max);
         let older = range.start..recent.first().map_or(range.end, |entry| entry.log_id.index);
         if older.is_empty() && !recent.is_empty() {
             return Ok(recent);
         }
         let end = older.end;
-        let read = self.run(move |store| store.entries(older, most)).await;
+        let read = self.run(move |store| store.entries(older, max)).await;
         let mut entries = read.map_err(|e| self.failed(e))?;
         let reaches_recent = entries.last().is_none_or(|last| last.log_id.index + 1 == end);
-        if reaches_recent && entries.iter().map(size).sum::<usize>() < most {
+        if reaches_recent && entries.iter().map(size).sum::<usize>() < max {
             entries.extend(recent);
         }
         Ok(entries)

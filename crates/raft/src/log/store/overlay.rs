@@ -35,9 +35,9 @@ impl Overlay {
     }
 }
 
-/// Returns `to - from`, clamped to the range from 0 to `most`.
-fn distance(from: u64, to: u64, most: usize) -> usize {
-    usize::try_from(to.saturating_sub(from)).map_or(most, |bytes| bytes.min(most))
+/// Returns `to - from`, clamped to the range from 0 to `max`.
+fn distance(from: u64, to: u64, max: usize) -> usize {
+    usize::try_from(to.saturating_sub(from)).map_or(max, |bytes| bytes.min(max))
 }
 
 impl StorageBackend for Overlay {

@@ -72,13 +72,13 @@ impl Tail {
         self.recent_bytes = self.recent.iter().map(size).sum();
     }
 
-    /// Returns the cached entries in `range`, stopping once they add up to at least `most` bytes. The cache holds the
+    /// Returns the cached entries in `range`, stopping once they add up to at least `max` bytes. The cache holds the
     /// end of the log, so the caller must read any earlier part of the range from the disk.
-    pub fn read(&self, range: &Range<u64>, most: usize) -> Vec<Entry> {
+    pub fn read(&self, range: &Range<u64>, max: usize) -> Vec<Entry> {
         let start = self.recent.partition_point(|entry| entry.log_id.index < range.start);
         let mut bytes = 0;
         let wanted = self.recent.range(start..).take_while(|entry| {
-            let has_room = bytes < most;
+            let has_room = bytes < max;
             bytes += size(entry);
             has_room && entry.log_id.index < range.end
         });

@@ -13,16 +13,16 @@ use redb::Durability::Immediate;
 
 use super::wal::Wal;
 use super::{COMMITTED, Io, LINEAGE, LOG_END, META, Origin, POSSIBLE_LOSS, PURGED, Store, TORN, VERDICT, VOTE};
-use crate::core::{Fault, Health, Holdings, Lineage};
+use crate::core::{Fault, Holdings, Lineage, StoreHealth};
 use crate::transport::codec;
 use crate::types::{ClusterId, LogId, StorageError};
 
 pub(super) fn lost(what: String) -> Fault {
-    Fault { health: Health::LostEntries, what }
+    Fault { health: StoreHealth::LostEntries, what }
 }
 
 fn torn() -> Fault {
-    Fault { health: Health::Torn, what: "the end of the log was dropped".into() }
+    Fault { health: StoreHealth::Torn, what: "the end of the log was dropped".into() }
 }
 
 impl Store {
@@ -36,7 +36,7 @@ impl Store {
         Ok(())
     }
 
-    pub(crate) fn health(&self) -> Health {
+    pub(crate) fn health(&self) -> StoreHealth {
         self.faults.health(self.origin != Origin::StandIn)
     }
 
@@ -50,7 +50,7 @@ impl Store {
 
     /// Permanently bars this store from Raft, unless it is barred already. The verdict is persisted before it becomes
     /// visible, so that a crash cannot undo it.
-    pub(crate) async fn condemn(&self, health: Health, what: String) {
+    pub(crate) async fn condemn(&self, health: StoreHealth, what: String) {
         let condemn = move |store: &Self| {
             let fault = Fault { health, what };
             let stored = store.write(Immediate, |write| {
@@ -72,7 +72,7 @@ impl Store {
 
     /// Whether the log may lack entries that this member has acknowledged, because its tail was dropped.
     pub(crate) fn is_torn(&self) -> bool {
-        self.faults.has(Health::Torn)
+        self.faults.has(StoreHealth::Torn)
     }
 
     fn set_torn(&self) -> Io<()> {
@@ -99,7 +99,7 @@ impl Store {
     /// Clears the torn mark. Call it when the log again has every acknowledged entry that any member has. Returns false
     /// if the log was not marked as torn.
     pub(crate) async fn mended(&self) -> bool {
-        let was_torn = self.faults.forget(Health::Torn);
+        let was_torn = self.faults.forget(StoreHealth::Torn);
         if was_torn && let Err(error) = self.run(|store| store.mark(TORN, false)).await {
             tracing::warn!(%error, "cannot store that the log is complete: its next start compares it again");
         }

@@ -15,18 +15,18 @@ impl Dispatcher {
         &mut self,
         stream: StreamId,
         watch: &Arc<Watch>,
-        under_way: Vec<Arc<Job>>,
+        in_flight: Vec<Arc<Job>>,
         outdated: &BTreeSet<Trigger>,
     ) {
-        watch.audiences.iter().for_each(|audience| self.windows.open(audience));
+        watch.destinations.iter().for_each(|destination| self.windows.open(destination));
         let known = self.streams.open(stream, watch);
         self.limiter.add_limits(watch);
         let (mut unconfirmed, mut former) = (BTreeSet::new(), Arc::default());
         if let Some(known) = known {
             self.remove_limits(&known.watch);
-            (unconfirmed, former) = (known.under_way, known.watch);
+            (unconfirmed, former) = (known.in_flight, known.watch);
         }
-        for job in under_way {
+        for job in in_flight {
             if unconfirmed.remove(&job.trigger()) {
                 self.streams.add_delivery(stream, job.trigger());
             } else if !self.deliveries.has(&job.trigger()) {
@@ -39,31 +39,31 @@ impl Dispatcher {
         // Deliveries that the replica has not reported never reached the stream.
         self.take_back(&unconfirmed);
         self.close_windows(&former);
-        watch.audiences.iter().for_each(|audience| self.plan_read(audience));
+        watch.destinations.iter().for_each(|destination| self.plan_read(destination));
     }
 
-    /// Resumes a stream, and wakes the queue of each audience that it serves.
+    /// Resumes a stream, and wakes the queue of each destination that it serves.
     pub(super) fn resume(&mut self, stream: StreamId) {
         let Some(watch) = self.streams.resume(stream) else { return };
-        for audience in &watch.audiences {
-            self.queues.wake(audience);
+        for destination in &watch.destinations {
+            self.queues.wake(destination);
         }
     }
 
     pub(super) fn close(&mut self, id: StreamId) {
         let Some(stream) = self.streams.close(id) else { return };
         self.remove_limits(&stream.watch);
-        self.take_back(&stream.under_way);
+        self.take_back(&stream.in_flight);
         self.close_windows(&stream.watch);
     }
 
-    /// Removes an ended stream from the windows of its audiences. An audience that has no stream left drops its jobs
-    /// from memory.
+    /// Removes an ended stream from the windows of its destinations. A destination that has no stream left drops its
+    /// jobs from memory.
     fn close_windows(&mut self, watch: &Watch) {
-        for audience in &watch.audiences {
-            if self.windows.close(audience) {
-                self.queues.clear(audience);
-                self.limiter.clear(audience);
+        for destination in &watch.destinations {
+            if self.windows.close(destination) {
+                self.queues.clear(destination);
+                self.limiter.clear(destination);
             }
         }
     }

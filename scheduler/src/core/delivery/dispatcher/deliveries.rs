@@ -1,6 +1,6 @@
 //! The leader's table of the deliveries in flight, on the streams of all replicas. A job usually has at most one.
 //!
-//! Deliveries are also counted per namespace, and per audience: the app or actor type that receives them.
+//! Deliveries are also counted per namespace, and per destination: the app or actor type that receives them.
 
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, HashMap};
@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use crate::core::delivery::streams::StreamId;
 use crate::core::model::job::{Job, Trigger, Version};
-use crate::core::model::key::Audience;
+use crate::core::model::key::Destination;
 use crate::core::state::sizes::subtract;
 
 #[derive(Debug)]
@@ -33,9 +33,9 @@ struct Running {
 
 #[derive(Debug, Default)]
 pub struct Deliveries {
-    under_way: BTreeMap<Trigger, Delivery>,
+    in_flight: BTreeMap<Trigger, Delivery>,
     running: HashMap<Version, Running>,
-    by_audience: HashMap<Audience, usize>,
+    by_destination: HashMap<Destination, usize>,
     by_namespace: HashMap<Arc<str>, usize>,
 }
 
@@ -43,19 +43,19 @@ impl Deliveries {
     pub fn start(&mut self, delivery: Delivery) {
         let trigger = delivery.job.trigger();
         self.running.entry(trigger.version).or_default().deliveries += 1;
-        let audience = &delivery.job.spec.target.audience;
-        *self.by_audience.entry(audience.clone()).or_default() += 1;
-        *self.by_namespace.entry(audience.namespace.clone()).or_default() += 1;
-        self.under_way.insert(trigger, delivery);
+        let destination = &delivery.job.spec.target.destination;
+        *self.by_destination.entry(destination.clone()).or_default() += 1;
+        *self.by_namespace.entry(destination.namespace.clone()).or_default() += 1;
+        self.in_flight.insert(trigger, delivery);
     }
 
     /// Removes and returns a delivery. If it was the last one of its job, also returns the newer state of the job that
     /// was waiting for that.
     pub fn finish(&mut self, trigger: &Trigger) -> Option<(Delivery, Option<Arc<Job>>)> {
-        let delivery = self.under_way.remove(trigger)?;
-        let audience = &delivery.job.spec.target.audience;
-        subtract(&mut self.by_audience, audience, 1);
-        subtract(&mut self.by_namespace, &audience.namespace, 1);
+        let delivery = self.in_flight.remove(trigger)?;
+        let destination = &delivery.job.spec.target.destination;
+        subtract(&mut self.by_destination, destination, 1);
+        subtract(&mut self.by_namespace, &destination.namespace, 1);
         let Entry::Occupied(mut running) = self.running.entry(trigger.version) else { return Some((delivery, None)) };
         running.get_mut().deliveries -= 1;
         let next = if running.get().deliveries == 0 { running.remove().next } else { None };
@@ -63,23 +63,23 @@ impl Deliveries {
     }
 
     pub fn count(&self) -> usize {
-        self.under_way.len()
+        self.in_flight.len()
     }
 
-    /// Returns the number of deliveries in flight for `audience`, and the number for its whole namespace.
-    pub fn count_of(&self, audience: &Audience) -> (usize, usize) {
-        let own = self.by_audience.get(audience).copied().unwrap_or_default();
-        (own, self.by_namespace.get(&audience.namespace).copied().unwrap_or_default())
+    /// Returns the number of deliveries in flight for `destination`, and the number for its whole namespace.
+    pub fn count_of(&self, destination: &Destination) -> (usize, usize) {
+        let own = self.by_destination.get(destination).copied().unwrap_or_default();
+        (own, self.by_namespace.get(&destination.namespace).copied().unwrap_or_default())
     }
 
     pub fn has(&self, trigger: &Trigger) -> bool {
-        self.under_way.contains_key(trigger)
+        self.in_flight.contains_key(trigger)
     }
 
     /// Marks a delivery as stale, because its job has changed in the log. Returns false if that delivery is not in
     /// flight.
     pub fn set_stale(&mut self, trigger: &Trigger) -> bool {
-        let Some(delivery) = self.under_way.get_mut(trigger) else { return false };
+        let Some(delivery) = self.in_flight.get_mut(trigger) else { return false };
         (delivery.job, delivery.is_stale) = (delivery.job.emptied(), true);
         true
     }
@@ -102,7 +102,7 @@ impl Deliveries {
     }
 
     pub fn all(&self) -> impl Iterator<Item = &Delivery> {
-        self.under_way.values()
+        self.in_flight.values()
     }
 
     /// The jobs that `set_next` has held back.

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use crate::core::delivery::job_queues::Queue;
 use crate::core::model::job::{Job, Trigger};
-use crate::core::model::key::Audience;
+use crate::core::model::key::Destination;
 
 /// Maximum bytes of the jobs that are held back. While it is reached, the queues are not refilled from disk.
 const MAX_HELD: usize = 32 << 20;
@@ -27,8 +27,8 @@ pub struct Handover {
     /// Deliveries that need not be held back. They became possible only during this leadership, so no other leader can
     /// have made them.
     fresh: BTreeSet<Trigger>,
-    /// Audiences whose next read from disk waits until `held_size` is below [`MAX_HELD`].
-    postponed: BTreeSet<Audience>,
+    /// Destinations whose next read from disk waits until `held_size` is below [`MAX_HELD`].
+    postponed: BTreeSet<Destination>,
 }
 
 impl Handover {
@@ -74,17 +74,17 @@ impl Handover {
         self.held.values()
     }
 
-    /// Postpones a read for `audience` if too many bytes are held already. Returns whether it did.
-    pub fn postpones(&mut self, audience: &Audience) -> bool {
+    /// Postpones a read for `destination` if too many bytes are held already. Returns whether it did.
+    pub fn postpones(&mut self, destination: &Destination) -> bool {
         let is_full = self.held_size >= MAX_HELD;
         if is_full {
-            self.postponed.insert(audience.clone());
+            self.postponed.insert(destination.clone());
         }
         is_full
     }
 
-    /// Returns the audiences whose reads were postponed, as soon as there is room again.
-    pub fn take_postponed(&mut self) -> BTreeSet<Audience> {
+    /// Returns the destinations whose reads were postponed, as soon as there is room again.
+    pub fn take_postponed(&mut self) -> BTreeSet<Destination> {
         if self.held_size < MAX_HELD { mem::take(&mut self.postponed) } else { BTreeSet::new() }
     }
 }

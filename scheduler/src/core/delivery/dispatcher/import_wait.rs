@@ -6,7 +6,7 @@ use std::mem;
 use std::time::Duration;
 
 use crate::core::model::job::Job;
-use crate::core::model::key::Audience;
+use crate::core::model::key::Destination;
 use crate::core::model::plan::{Counter, Progress};
 
 /// Idle timeout of `dapr scheduler import`. An import counts as finished after this long without a write.
@@ -16,8 +16,8 @@ pub const IMPORT_PAUSE: Duration = Duration::from_secs(10);
 pub struct ImportWait {
     /// The uptime at which the running import counts as finished. `None` without an import.
     end: Option<Duration>,
-    /// The audiences whose next job waits for that.
-    waiting: BTreeSet<Audience>,
+    /// The destinations whose next job waits for that.
+    waiting: BTreeSet<Destination>,
 }
 
 impl ImportWait {
@@ -30,23 +30,23 @@ impl ImportWait {
         self.end
     }
 
-    /// Whether this job must wait for its counter. If so, its audience waits until [`Self::take_woken`] returns it.
+    /// Whether this job must wait for its counter. If so, its destination waits until [`Self::take_woken`] returns it.
     pub fn delays(&mut self, job: &Job) -> bool {
         // An import marks a job whose counter may still arrive by making it due later than its tick.
         let Progress { counter, tick, due } = job.progress;
         let must_wait = self.end.is_some() && counter == Counter::default() && due > tick;
         if must_wait {
-            self.waiting.insert(job.spec.target.audience.clone());
+            self.waiting.insert(job.spec.target.destination.clone());
         }
         must_wait
     }
 
-    pub fn is_waiting(&self, audience: &Audience) -> bool {
-        self.waiting.contains(audience)
+    pub fn is_waiting(&self, destination: &Destination) -> bool {
+        self.waiting.contains(destination)
     }
 
-    /// Returns the waiting audiences if the import has finished by `now`.
-    pub fn take_woken(&mut self, now: Duration) -> BTreeSet<Audience> {
+    /// Returns the waiting destinations if the import has finished by `now`.
+    pub fn take_woken(&mut self, now: Duration) -> BTreeSet<Destination> {
         self.end.take_if(|end| *end <= now).map(|_| mem::take(&mut self.waiting)).unwrap_or_default()
     }
 }
