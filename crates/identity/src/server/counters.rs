@@ -8,7 +8,7 @@ use client_limits::log_limiter::LoggedCounter;
 /// Counts the handshakes of one listener.
 #[derive(Debug, Default)]
 pub struct Counters {
-    under_way: AtomicU64,
+    in_flight: AtomicU64,
     pub(super) failed: LoggedCounter,
     timed_out: LoggedCounter,
     pub(super) displaced: LoggedCounter,
@@ -17,14 +17,14 @@ pub struct Counters {
 impl Counters {
     /// Number of handshakes in flight, including connections that still wait for the client's first byte. This is a
     /// gauge; the other values are counters that only grow.
-    pub fn under_way(&self) -> u64 {
-        self.under_way.load(Ordering::Relaxed)
+    pub fn in_flight(&self) -> u64 {
+        self.in_flight.load(Ordering::Relaxed)
     }
 
     /// Counts a handshake as in flight until the returned guard is dropped.
-    pub(super) fn begin(&self) -> UnderWay<'_> {
-        self.under_way.fetch_add(1, Ordering::Relaxed);
-        UnderWay(self)
+    pub(super) fn begin(&self) -> InFlight<'_> {
+        self.in_flight.fetch_add(1, Ordering::Relaxed);
+        InFlight(self)
     }
 
     /// Counts and logs a handshake that has timed out.
@@ -54,10 +54,10 @@ impl Counters {
 }
 
 /// Guard that counts one handshake as in flight until it is dropped.
-pub(super) struct UnderWay<'a>(&'a Counters);
+pub(super) struct InFlight<'a>(&'a Counters);
 
-impl Drop for UnderWay<'_> {
+impl Drop for InFlight<'_> {
     fn drop(&mut self) {
-        self.0.under_way.fetch_sub(1, Ordering::Relaxed);
+        self.0.in_flight.fetch_sub(1, Ordering::Relaxed);
     }
 }

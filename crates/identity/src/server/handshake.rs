@@ -51,11 +51,11 @@ impl AcceptedConnection {
     /// Waits for the client's first byte, without consuming it. Returns `None` on a timeout, which comes after a random
     /// 50 to 100 % of the time that is left for the handshake.
     pub(super) async fn until_heard(self) -> Option<Self> {
-        let under_way = self.counters.begin();
+        let in_flight = self.counters.begin();
         // The jitter keeps a crowd of silent clients from all reconnecting at the same moment.
         let limit = (self.deadline - Instant::now()).mul_f64(rand::random_range(0.5..1.0));
         let heard = timeout(limit, self.tcp.peek(&mut [0])).await;
-        drop(under_way);
+        drop(in_flight);
         heard.map_err(|_elapsed| self.counters.time_out(self.remote)).ok().map(|_| self)
     }
 
@@ -68,7 +68,7 @@ impl AcceptedConnection {
         let cpu_permits = self.cpu_permits.of(self.address());
         let Self { tcp, remote, tls, deadline, counters, .. } = self;
         let Some(tls) = tls else { return Some(Connection::plain(tcp, remote)) };
-        let _under_way = counters.begin();
+        let _in_flight = counters.begin();
         let (reader, writer) = tcp.into_split();
         match timeout_at(deadline, accept(join(reader.take(HANDSHAKE_BYTES), writer), tls, &cpu_permits, tell)).await {
             Ok(Ok(mut stream)) => {

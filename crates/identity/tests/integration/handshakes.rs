@@ -52,7 +52,7 @@ async fn clients_that_have_sent_nothing_take_no_place_of_a_handshake() {
     let addr = serve_on(&mut tasks, incoming);
     let _silent = futures::future::try_join_all((0..20).map(|_| TcpStream::connect(addr))).await.unwrap();
     assert_eq!(who_am_i(addr, client_of(&ca, CART)).await.unwrap(), CART);
-    assert_eq!((counters.displaced(), counters.under_way()), (0, 20));
+    assert_eq!((counters.displaced(), counters.in_flight()), (0, 20));
 }
 
 #[tokio::test]
