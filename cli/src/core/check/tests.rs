@@ -209,7 +209,7 @@ fn a_webhook_that_fails_open_is_not_taken_for_reached() {
     assert_named(unreached, &["injector-webhook: Failed: the way to it is blocked"]);
     let late = |was_counted, is_quick| {
         move |f: &mut Facts| {
-            (f.injection.answer, f.injection.was_counted, f.is_quick) = (Err(Unseen::Late), was_counted, is_quick)
+            (f.injection.answer, f.injection.was_counted, f.is_quick) = (Err(Unseen::Late), was_counted, is_quick);
         }
     };
     assert_named(late(Err(Unseen::Late), true), &["injector-webhook: Failed: waits for the injector"]);

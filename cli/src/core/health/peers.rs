@@ -181,15 +181,12 @@ impl<'s, 'a> Target<'s, 'a> {
         }
         let other = self.apps.iter().find(|app| app.running().any(|one| self.hosts(one)));
         let stopped: Vec<_> = self.neighbours().filter(|app| app.ready() == 0).map(|app| app.id).collect();
-        let (more, fix) = match other.filter(|_| !self.symptom.peer.name.is_empty()) {
-            _ if !stopped.is_empty() => (format!("; without a ready pod: {}", some(stopped)), "start its host"),
-            Some(app) => (
-                format!(", but {} in {} does", app.id, app.namespace),
-                "run its host in this namespace, because actors cannot be called across namespaces",
-            ),
-            None => (String::new(), "run its host in this namespace, or correct the name of the type"),
-        };
-        Some((format!("no running app of this namespace hosts it{more}"), fix.into()))
+        let other = other.filter(|_| !self.symptom.peer.name.is_empty());
+        let other = other.map(|app| format!(", but {} in {} does", app.id, app.namespace)).unwrap_or_default();
+        let stopped =
+            if stopped.is_empty() { String::new() } else { format!("; without a ready pod: {}", some(stopped)) };
+        let fix = "correct the type's name, or run its host here, because actors cannot be called across namespaces";
+        Some((format!("no running app of this namespace hosts it{other}{stopped}"), fix.into()))
     }
 
     /// The obstacle if the only app that hosts the called actor type cannot keep state, or is not placed.

@@ -38,6 +38,8 @@ pub fn causes<'a>(app: &Subject<'a>, apps: &[Subject<'a>]) -> Vec<Cause> {
     let of_pods = app.serving().flat_map(|sidecar| {
         let targets = sidecar.symptoms().map(|symptom| Target { app, apps, sidecar, symptom });
         let (mut causes, told): (Vec<_>, Vec<_>) = targets.filter_map(|it| Some((counted(&it)?, it))).unzip();
+        // The app's own failing requests come first, because they may be why it fails those that it gets.
+        causes.sort_by_key(|cause| cause.peers[0].kind.is_inbound());
         let mut logged: Vec<_> = app.components().filter_map(|one| logged(app, sidecar, one)).collect();
         logged
             .retain(|new| !causes.iter().any(|told| told.component == new.component && told.is_fault >= new.is_fault));

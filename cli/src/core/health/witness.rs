@@ -43,7 +43,9 @@ pub fn is_about(target: &Target<'_, '_>, line: &Line) -> bool {
         _ if line.has("Error processing operation") => false,
         // daprd logs each failed delivery itself. A Component's own line may quote the message's key.
         Kind::Consume => {
-            let is_any = line.has_any(&DELIVERIES) && !line.has("topic");
+            // Only the lines about dropped messages and bulk deliveries lack the topic.
+            let may_lack_topic = target.symptom.counts.ambiguous > 0.0 || name.is_empty();
+            let is_any = may_lack_topic && line.has_any(&DELIVERIES) && !line.has("topic");
             line.component.is_none() && (is_any || topic.as_ref().is_some_and(|topic| line.names(topic)))
         }
         _ if line.has_any(&DELIVERIES) => false,

@@ -232,6 +232,10 @@ fn messages_are_a_fault_if_different_ones_fail_and_the_answer_stays_private() {
     let astray = |scopes| subscriber(scopes).counts(2, &[&dropped], &[]).repeats(60, &line.replace("500", "404"));
     assert!(astray(&["cart"]).is(Health::Degraded, "MessagesRefused").contains("correct the route"));
     astray(&[]).is(Health::Unknown, "(MessagesRefused)");
+    let of_another = "t level=error msg=\"error while processing pub/sub event ID: a. status code returned: 404\"";
+    assert!(
+        !failing().repeats(60, of_another).is(Health::Healthy, "(MessagesRefused) (ErrorRepeats)").contains("route")
+    );
     let expired = "t level=warning msg=\"dropping expired pub/sub event ID\"";
     subscriber(&["cart"]).counts(60, &[&dropped], &[]).repeats(60, expired).is(Health::Healthy, "(MessagesRefused)");
 }
