@@ -27,7 +27,6 @@ use crate::core::facts::pod::Pod;
 use crate::core::facts::resource::Survey;
 use crate::core::facts::role::Role;
 use crate::core::facts::seen::{Seen, Unseen, optional};
-use crate::core::health::Apps;
 use crate::core::output::words::text;
 use crate::health::Asked;
 use crate::{control_plane, health, inventory};
@@ -131,17 +130,17 @@ async fn conversion(cluster: &Cluster) -> Seen<()> {
 
 /// Runs the checks of an installed control plane, and judges the health of the apps. `kubernetes` is the API server's
 /// version. `scope` is the namespace of the apps, or `None` for all.
-pub async fn health(cluster: &Cluster, kubernetes: String, scope: Option<&str>, asked: Asked<'_>) -> (Report, Apps) {
+pub async fn health(cluster: &Cluster, kubernetes: String, scope: Option<&str>) -> Report {
     let survey = inventory::survey(cluster, scope).map(Arc::new).boxed().shared();
     let facts = settled_facts(cluster, kubernetes, survey.clone()).boxed().shared();
     let apps = async {
         // Give the other checks a head start of up to half the time. On a busy cluster, the requests to many sidecars
         // could otherwise make them time out.
         let _ = cluster.within_part(0.5).in_time(facts.clone().map(Ok)).await;
-        health::apps(cluster, &*survey.await, scope, asked).await
+        health::apps(cluster, &*survey.await, scope, Asked::All).await
     };
     let (facts, apps) = tokio::join!(facts.clone(), apps);
-    (Report::health(&facts).with_apps(&apps, facts.now), apps)
+    Report::health(&facts).with_apps(&apps, facts.now)
 }
 
 /// Runs the checks of `check --pre`: whether this release can be installed, or can replace the installed one.

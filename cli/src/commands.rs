@@ -190,7 +190,7 @@ async fn check(flags: &Connection, is_pre: bool, manifests: Option<&Manifests>, 
     if is_pre {
         return Ok(Box::pin(check::readiness(&cluster, kubernetes, scope, manifests)).await);
     }
-    Ok(check::health(&watching(cluster, watch), kubernetes, scope, Asked::All).await.0)
+    Ok(check::health(&watching(cluster, watch), kubernetes, scope).await)
 }
 
 async fn analyze(flags: &Connection, args: &analyze::Args) -> Result<u8> {

@@ -104,7 +104,7 @@ async fn overview(State(site): Shared, Query(options): Query<Options>) -> Respon
             }
         }))
         h2 #checks { "Checks" }
-        (part(&report, |report| site.blocks(&report.view(Vec::new()), &options)))
+        (part(&report, |report| site.blocks(&report.view(), &options)))
     };
     let is_pending = report.time.and(history.time).is_none();
     respond(&Frame { is_pending, ..site.frame("Overview", &options, history.time) }, &history, &content)

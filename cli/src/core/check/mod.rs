@@ -253,9 +253,8 @@ impl Report {
         out + "\n" + &colours.paint(&summary.text, summary.tone) + "\n"
     }
 
-    /// The report for the web overview, with the checks that need attention before those that passed. `apps` is shown
-    /// above them, in place of the rows about single apps.
-    pub fn view(&self, apps: Vec<Block>) -> Vec<Block> {
+    /// The report for the web overview, with the checks that need attention before those that passed.
+    pub fn view(&self) -> Vec<Block> {
         let rows = self.folded().into_iter().filter(Row::is_general);
         let (mut good, others): (Vec<_>, Vec<_>) = rows.partition(|row| row.verdict.status == Status::Ok);
         good.sort_by_key(|row| !row.verdict.is_note);
@@ -264,12 +263,12 @@ impl Report {
             let see = row.verdict.link.map(|link| format!("; see `{}`", manual::command(link))).unwrap_or_default();
             [cells(row), vec![Cell::or_none(row.verdict.fix.clone().map(|fix| fix + &see))]].concat()
         });
-        let checks = vec![
+        vec![
+            Block::Note(self.summary()),
             Block::Heading("Needs attention".into()),
             Block::table(&["status", "check", "cause", "fix"], advised, "Nothing."),
             Block::Heading("Passed".into()),
             Block::table(&["status", "check", "result"], good.iter().map(cells), "Nothing."),
-        ];
-        [vec![Block::Note(self.summary())], apps, checks].concat()
+        ]
     }
 }
