@@ -9,6 +9,12 @@ use crate::support::namespace::{Namespace, id};
 
 const V118: (SidecarVersion, u32) = (SidecarVersion::V118, 20);
 
+fn report(namespace: &mut Namespace, seq: u64, types: &[&str]) {
+    let entities = types.iter().map(|name| Arc::from(*name)).collect();
+    let message = Message { operation: Operation::Report, version: None, entities };
+    namespace.step(Event::Received { stream: id(seq), message });
+}
+
 /// Stream 1 hosts the type `a`, and stream 2 hosts `had`. It then reports `types`, while the log commits nothing.
 fn after_report(who: (SidecarVersion, u32), had: &[&str], types: &[&str]) -> Namespace {
     let mut namespace = Namespace::new();
@@ -18,9 +24,7 @@ fn after_report(who: (SidecarVersion, u32), had: &[&str], types: &[&str]) -> Nam
     namespace.settle(&[1, 2]);
     namespace.wait(3000);
     namespace.stall_log();
-    let entities = types.iter().map(|name| Arc::from(*name)).collect();
-    let message = Message { operation: Operation::Report, version: None, entities };
-    namespace.step(Event::Received { stream: id(2), message });
+    report(&mut namespace, 2, types);
     namespace
 }
 
@@ -49,4 +53,21 @@ fn a_host_that_runs_actors_a_further_host_of_a_type_and_a_test_client_get_only_t
     for (who, had, types) in cases {
         assert_eq!(after_report(who, had, types).sent(2), ["lock"], "{who:?} with {had:?} reports {types:?}");
     }
+}
+
+#[test]
+fn a_host_that_gets_its_types_back_after_its_unlock_gets_another_round_although_the_table_is_the_same() {
+    let mut namespace = Namespace::new();
+    namespace.open(1, &["a"], V118);
+    namespace.ack(1, Operation::Lock);
+    report(&mut namespace, 1, &[]);
+    namespace.settle(&[1]);
+    let version = namespace.machine.version();
+    report(&mut namespace, 1, &["a"]);
+    namespace.wait(3000);
+    assert_eq!((namespace.sent(1), namespace.machine.version()), (vec!["lock"], version + 1));
+    namespace.ack(1, Operation::Lock);
+    namespace.settle(&[1]);
+    namespace.wait(3000);
+    assert!(namespace.is_unlocked(1) && namespace.machine.version() == version + 1);
 }

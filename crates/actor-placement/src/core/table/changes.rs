@@ -16,8 +16,8 @@ pub(in crate::core) struct Change {
     pub since: Moment,
     /// Since when the table has listed actor types that the host no longer runs. `None` if it has lost none.
     pub left: Option<Moment>,
-    /// Whether the host is new or gains actor types. Also true if only `Entry::leased` has changed, because that needs
-    /// a new table and can wait like a gain.
+    /// Whether the host is new or gains actor types. Also true if only `Entry::leased` has changed, or if the host got
+    /// back types that the table still lists, because these need a round and can wait like a gain.
     pub grows: bool,
 }
 

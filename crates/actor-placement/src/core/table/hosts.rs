@@ -89,11 +89,21 @@ impl Dissemination {
         entities.dedup();
         let Some(stream) = self.streams.get(&id).filter(|stream| stream.host.entities != entities) else { return };
         let (name, admitted) = (stream.host.name.clone(), stream.stage == Stage::Admitted);
+        // daprd subscribes to the reminders of the types that it hosts at the moment of an UNLOCK. If it gets types back
+        // after its last UNLOCK, it needs another round, even if the table never lost them.
+        let needs_unlock = admitted
+            && stream.locked.is_none()
+            && stream.sidecar_version.is_sidecar()
+            && entities.iter().any(|name| stream.host.entities.binary_search(name).is_err());
         let (held_bytes, bounds) = (self.holds.table_bytes_beside(&name), self.bounds());
         if let Err(excess) = self.streams.retype(id, entities, held_bytes, &bounds) {
             return self.end(now, vec![id], EndReason::Excess(excess), out);
         }
         self.recheck(now, &name);
+        if needs_unlock && !self.changes.contains_key(&name) {
+            self.pacing.changed(now);
+            self.changes.insert(name.clone(), Change { since: now, left: None, grows: true });
+        }
         if admitted && self.changes.contains_key(&name) {
             self.pacing.skip_window();
         }
