@@ -167,7 +167,9 @@ impl BundleReconciler {
             match reconciled {
                 Ok(Reconciled { bundle, read }) => {
                     self.metrics.freshness.bundle_was_read();
-                    self.clear_problem(&mut reported);
+                    if let Some(solved) = self.clear_problem(&mut reported) {
+                        tracing::info!(solved, "stored trust bundle can be used again");
+                    }
                     if bundle != *in_use {
                         self.replace_bundle(&issuer, bundle);
                     }
@@ -223,11 +225,11 @@ impl BundleReconciler {
         self.events.report(Severity::Normal, "TrustBundleChanged", message);
     }
 
-    fn clear_problem(&self, reported: &mut Option<&'static str>) {
-        if let Some(reason) = reported.take() {
-            self.metrics.bundle_problem.get_or_create(&Reason { reason }).set(0);
-            tracing::info!(solved = reason, "stored trust bundle can be used again");
-        }
+    /// Removes the `reported` problem from the metrics, and returns its reason.
+    fn clear_problem(&self, reported: &mut Option<&'static str>) -> Option<&'static str> {
+        let reason = reported.take()?;
+        self.metrics.bundle_problem.get_or_create(&Reason { reason }).set(0);
+        Some(reason)
     }
 
     /// Reports a problem in the metrics, the log and an Event, unless it is of the same kind as the one last
