@@ -82,10 +82,10 @@ impl Node {
 }
 
 impl<'a> Graph<'a> {
-    /// Builds the graph for the first `most` apps of `wanted`. A Component or topic that none of them gets is included
+    /// Builds the graph for the first `max` apps of `wanted`. A Component or topic that none of them gets is included
     /// only if all apps of the namespace that have pods are drawn.
-    pub fn new(history: &History, namespace: &str, wanted: &[&'a AppHealth], most: usize) -> Self {
-        let (survey, mut apps) = (&history.survey, wanted[..wanted.len().min(most)].to_vec());
+    pub fn new(history: &History, namespace: &str, wanted: &[&'a AppHealth], max: usize) -> Self {
+        let (survey, mut apps) = (&history.survey, wanted[..wanted.len().min(max)].to_vec());
         apps.sort_by_key(|app| &app.app_id);
         let is_drawn = |app_id: &&str| apps.iter().any(|app| app.app_id == *app_id);
         let is_part = survey.apps().keys().any(|(of, app_id)| *of == namespace && !is_drawn(app_id));

@@ -78,8 +78,8 @@ impl Trends {
         let idle = Point { from: std::mem::replace(&mut self.time, now), to: now, ..Point::default() };
         for Flow { namespace, app_id, peer, figures } in traffic.flows {
             let (rate, errors, p95_ms) = (figures.requests_per_second, figures.error_ratio, figures.p95_ms);
-            let (key, most) = ((namespace, app_id, peer), TRENDS << usize::from(errors > Some(0.0)));
-            if self.all.len() < most || self.all.contains_key(&key) {
+            let (key, max) = ((namespace, app_id, peer), TRENDS << usize::from(errors > Some(0.0)));
+            if self.all.len() < max || self.all.contains_key(&key) {
                 self.all.entry(key).or_default().push(Point { rate, errors, p95_ms, ..idle }, self.watched);
             }
         }

@@ -218,20 +218,20 @@ impl Jobs {
         all
     }
 
-    pub fn view(&self, most: usize, now: Timestamp) -> Vec<Block> {
-        let rows = self.jobs.iter().take(most).map(|job| job.cells(now));
+    pub fn view(&self, max: usize, now: Timestamp) -> Vec<Block> {
+        let rows = self.jobs.iter().take(max).map(|job| job.cells(now));
         let columns = &["namespace", "app", "actor", "name", "schedule", "due", "ticks", "failed attempts"];
         let mut blocks = vec![Block::table(columns, rows, "No jobs.")];
         let (read, late) = (self.jobs.len(), self.jobs.iter().filter(|job| job.late).count());
-        if read > most {
-            blocks.push(Block::note(format!("These {most} of {} are due first; {late} are late.", count(read, "job"))));
+        if read > max {
+            blocks.push(Block::note(format!("These {max} of {} are due first; {late} are late.", count(read, "job"))));
         }
         if read < self.total {
             let total = count(self.total, "job");
             blocks
                 .push(Block::warning(format!("Incomplete: {read} of {total} were read, in the order of their names.")));
         }
-        blocks.extend(given_up::view(&self.given_up, most, now));
+        blocks.extend(given_up::view(&self.given_up, max, now));
         let not_known = self.given_up_not_known.as_ref();
         blocks.extend(not_known.map(|why| Block::note(format!("Not known: the jobs that were given up; {why}."))));
         blocks

@@ -18,11 +18,11 @@ use crate::core::workflow::{Filter, Workflows};
 use crate::workflows;
 
 /// Held while workflows are read, so that only one read runs at a time.
-static TURN: Mutex<()> = Mutex::const_new(());
+static READ_LOCK: Mutex<()> = Mutex::const_new(());
 
 /// Reads the list of a namespace or of all, or else the instance that `one` names by its app ID and its own ID.
 async fn read(site: Arc<Site>, scope: Option<String>, one: Option<(String, String)>) -> Result<Workflows> {
-    let _turn = TURN.lock().await;
+    let _guard = READ_LOCK.lock().await;
     let (cluster, scope, filter) = (site.cluster(), scope.as_deref(), &Filter::default());
     let Some((namespace, (app_id, id))) = scope.zip(one) else {
         let query = workflows::Query { scope, app_id: None, id: None, filter, limit: workflows::LIMIT };

@@ -93,13 +93,13 @@ impl GivenUp {
     }
 }
 
-pub fn view(jobs: &[GivenUp], most: usize, now: Timestamp) -> Vec<Block> {
+pub fn view(jobs: &[GivenUp], max: usize, now: Timestamp) -> Vec<Block> {
     if jobs.is_empty() {
         return Vec::new();
     }
     let columns = &["namespace", "app", "actor", "name", "lost", "attempts", "last failure", "error"];
-    let rows = jobs.iter().take(most).map(|job| job.cells(now)).collect();
-    let rest = (jobs.len() > most).then(|| Block::note(format!("These are the last {most} of {}.", jobs.len())));
+    let rows = jobs.iter().take(max).map(|job| job.cells(now)).collect();
+    let rest = (jobs.len() > max).then(|| Block::note(format!("These are the last {max} of {}.", jobs.len())));
     [Block::Heading("Given up".into()), Block::Table { columns, rows }].into_iter().chain(rest).collect()
 }
 

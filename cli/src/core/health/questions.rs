@@ -12,7 +12,7 @@ use crate::core::facts::resource::Survey;
 use crate::core::traffic::{Kind, Peer};
 
 /// Max number of `backends` to look up, and separately of `unreached` names.
-const MOST: usize = 50;
+const MAX_LOOKUPS: usize = 50;
 
 pub struct Questions<'a> {
     /// The pods to scrape again: those whose sidecar has had failures, and those that publish to a topic on which a
@@ -49,7 +49,7 @@ impl<'a> Questions<'a> {
         }
         let mut backends: Vec<_> = urgencies.keys().copied().cloned().collect();
         backends.sort_by_key(|backend| std::cmp::Reverse(urgencies[backend]));
-        backends.truncate(MOST);
-        Self { suspects, backends, unreached: unreached.into_iter().take(MOST).collect() }
+        backends.truncate(MAX_LOOKUPS);
+        Self { suspects, backends, unreached: unreached.into_iter().take(MAX_LOOKUPS).collect() }
     }
 }

@@ -151,16 +151,16 @@ impl Apps {
         })
     }
 
-    /// The part of the web overview about apps: what fails now, and a table of the broken apps. Each has at most `most`
+    /// The part of the web overview about apps: what fails now, and a table of the broken apps. Each has at most `max`
     /// entries.
-    pub fn broken_view(&self, most: usize, now: Timestamp) -> Vec<Block> {
-        let rows = self.broken().take(most).map(|app| [app.cells(now), app.advice().into()].concat());
+    pub fn broken_view(&self, max: usize, now: Timestamp) -> Vec<Block> {
+        let rows = self.broken().take(max).map(|app| [app.cells(now), app.advice().into()].concat());
         let is_known = self.gaps.is_empty() && self.first_not_known().is_none();
         let empty = if is_known { "None." } else { "None is found, but not everything could be read." };
         let table = Block::table(&["namespace", "app", "health", "ready", "cause", "fix"], rows, empty);
-        let more = self.broken().count().checked_sub(most).filter(|more| *more > 0);
+        let more = self.broken().count().checked_sub(max).filter(|more| *more > 0);
         let more = more.map(|more| Block::warning(format!("The page Apps has {more} more.")));
         let broken = [Block::Heading("Broken apps".into()), table].into_iter().chain(more);
-        failures_view(self.failures.iter().take(most)).into_iter().chain(broken).collect()
+        failures_view(self.failures.iter().take(max)).into_iter().chain(broken).collect()
     }
 }

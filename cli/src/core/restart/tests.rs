@@ -116,7 +116,7 @@ fn strategies_that_stop_all_pods_or_replace_not_all_are_hazards() {
     let deployment = |spec: Value| controller("Deployment", &json!({"spec": spec})).hazard;
     let set = |spec: Value| controller("StatefulSet", &json!({"spec": spec})).hazard;
     let rolling =
-        |most: Value| deployment(json!({"replicas": 2, "strategy": {"rollingUpdate": {"maxUnavailable": most}}}));
+        |max: Value| deployment(json!({"replicas": 2, "strategy": {"rollingUpdate": {"maxUnavailable": max}}}));
     let partition = |first: u8| set(json!({"replicas": 2, "updateStrategy": {"rollingUpdate": {"partition": first}}}));
     let on_delete = json!({"replicas": 2, "updateStrategy": {"type": "OnDelete"}});
     let without_surge = |replicas: u8| {

@@ -168,7 +168,8 @@ impl<'a> Case<'a> {
     /// worker. A turn that cannot dispatch its activities is not saved in the history, so only the sidecar's log names
     /// the app that it could not reach.
     fn failing_turn(&self) -> Option<Standstill> {
-        let attempts = self.turns().iter().map(|job| job.failed_attempts as usize).max().filter(|most| *most >= 1)?;
+        let attempts =
+            self.turns().iter().map(|job| job.failed_attempts as usize).max().filter(|attempts| *attempts >= 1)?;
         let mark = format!("Workflow actor '{}': execution", self.instance.id);
         let line = self.logged(&mark);
         let needed = line.and_then(|line| line.message.split("dapr.internal.").nth(1)?.split('.').nth(1));

@@ -162,11 +162,11 @@ pub fn shortened(text: &str) -> Cow<'_, str> {
     cut(text, MAX_SHOWN)
 }
 
-/// Truncates `text` to at most `most` characters. If it was longer, the last character of the result is an ellipsis.
-pub fn cut(text: &str, most: usize) -> Cow<'_, str> {
-    match text.char_indices().nth(most) {
+/// Truncates `text` to at most `max` characters. If it was longer, the last character of the result is an ellipsis.
+pub fn cut(text: &str, max: usize) -> Cow<'_, str> {
+    match text.char_indices().nth(max) {
         None => text.into(),
-        Some(_) => text.chars().take(most - 1).chain(['…']).collect::<String>().into(),
+        Some(_) => text.chars().take(max - 1).chain(['…']).collect::<String>().into(),
     }
 }
 
