@@ -337,11 +337,8 @@ impl Operator {
     fn start_conditions(&mut self, leading: watch::Receiver<bool>) {
         let (client, namespace) = (self.client.clone(), self.config.namespace.clone());
         let (store, events, mode) = (Arc::clone(&self.store), self.events.clone(), self.config.args.resource_status);
-        let informers = self.metrics.informers().clone();
         self.tasks.spawn("operator.conditions", |stop| async move {
-            let conditions = || {
-                Conditions::new(client.clone(), &namespace, Arc::clone(&store), events.clone(), mode, informers.clone())
-            };
+            let conditions = || Conditions::new(client.clone(), &namespace, Arc::clone(&store), events.clone(), mode);
             while_leading(leading, stop, |term| conditions().run(term)).await
         });
     }

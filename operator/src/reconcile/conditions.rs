@@ -29,7 +29,6 @@ use crate::core::reporting::problem_events::{News, ProblemEvents};
 use crate::core::reporting::review::{Name, review};
 use crate::core::reporting::status_queue::{StatusQueue, Write};
 use crate::dynamic_resource::{dynamic_api, reference_to, resource_of};
-use crate::metrics::informers::Informers;
 use crate::raw_object::RawObject;
 use crate::resource_store::ResourceStore;
 
@@ -54,7 +53,6 @@ pub struct Conditions {
     events: Events,
     mode: StatusMode,
     rollout: Rollout,
-    informers: Informers,
     /// The number of requests that the informers of Dapr's kinds had made before the last successful discovery.
     discovered_after: Option<u64>,
     /// The kinds whose CRD has a status subresource.
@@ -83,7 +81,6 @@ impl Conditions {
         store: Arc<ResourceStore>,
         events: Events,
         mode: StatusMode,
-        informers: Informers,
     ) -> Self {
         Self {
             rollout: Rollout::new(client.clone(), namespace),
@@ -91,7 +88,6 @@ impl Conditions {
             store,
             events,
             mode,
-            informers,
             discovered_after: None,
             kinds: BTreeSet::new(),
             queue: StatusQueue::default(),
@@ -125,7 +121,8 @@ impl Conditions {
     /// Discovery cannot be watched, but a change of a CRD ends all watches of its kind. So discovery is asked again only
     /// after one of these watches has been reopened, which also happens every five minutes.
     async fn discover(&mut self) {
-        let requests = ApiKind::ALL.into_iter().map(|kind| self.informers.requests(kind.name())).sum();
+        let informers = self.store.metrics.informers();
+        let requests = ApiKind::ALL.into_iter().map(|kind| informers.requests(kind.name())).sum();
         if self.discovered_after.replace(requests) == Some(requests) {
             return;
         }

@@ -38,14 +38,8 @@ impl Rig {
             let (store, reports) = ResourceStore::new(metrics.clone());
             found = Some(Arc::clone(&store));
             let watches = Watches::new(client.clone(), None, Arc::clone(&store), metrics.clone());
-            let conditions = Conditions::new(
-                client,
-                &Namespace::parse("dapr-system").unwrap(),
-                store,
-                events.clone(),
-                mode,
-                metrics.informers().clone(),
-            );
+            let conditions =
+                Conditions::new(client, &Namespace::parse("dapr-system").unwrap(), store, events.clone(), mode);
             async move {
                 let _ended = tokio::join!(
                     join_all(ApiKind::ALL.map(|kind| watches.clone().watch_kind(kind, stop.clone()))),

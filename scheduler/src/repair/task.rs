@@ -135,7 +135,7 @@ impl RepairTask {
             }
             StoreHealth::Damaged | StoreHealth::LostEntries => tracing::error!(damage = what, "the store is damaged"),
             StoreHealth::Replaced => {
-                tracing::error!(reason = what, "the other replicas have gone on without this store")
+                tracing::error!(reason = what, "the other replicas have gone on without this store");
             }
         }
     }

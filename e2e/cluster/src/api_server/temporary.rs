@@ -29,14 +29,14 @@ impl TemporaryApiServer {
 
     /// Starts it with further flags, and without controllers.
     pub fn with_flags(free_port: fn() -> u16, flags: &[String]) -> Result<Self> {
-        Self::start_with(free_port, flags, |_| Ok(()))
+        Self::start_with(free_port, flags, false)
     }
 
     /// Starts it with further flags and with the controllers. The returned cluster runs `kubectl` and Helm on it.
     pub fn with_controllers(free_port: fn() -> u16, flags: &[String]) -> Result<(Self, Cluster)> {
         // Nothing routes the addresses of Services here, so calls of webhooks must go to endpoints.
         let flags = [flags, &["--enable-aggregator-routing".into()]].concat();
-        let server = Self::start_with(free_port, &flags, |api| api.start_controller_manager())?;
+        let server = Self::start_with(free_port, &flags, true)?;
         server.state.save_record(&ClusterRecord {
             mode: Mode::Processes,
             kubeconfig: server.admin.kubeconfig.clone(),
@@ -48,13 +48,15 @@ impl TemporaryApiServer {
         Ok((server, cluster))
     }
 
-    fn start_with(free_port: fn() -> u16, flags: &[String], add: fn(&ApiServer<'_>) -> Result<()>) -> Result<Self> {
+    fn start_with(free_port: fn() -> u16, flags: &[String], has_controllers: bool) -> Result<Self> {
         let artifacts = ApiArtifacts::install(&Cache::of_user()?)?;
         let processes = TemporaryProcesses::new()?;
         let state = State::at(processes.folder().into());
         let ports = Ports { api: free_port(), etcd: free_port(), etcd_peers: free_port() };
         let api = ApiServer::start(&artifacts, &processes, &state, ports, flags)?;
-        add(&api)?;
+        if has_controllers {
+            api.start_controller_manager()?;
+        }
         let ApiServer { admin, authority, .. } = api;
         let (address, ca) = (ports.server(), authority.certificate().to_owned());
         Ok(Self { admin, address, ca, state, _processes: processes })
