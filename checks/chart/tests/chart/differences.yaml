@@ -202,11 +202,17 @@
 - object: Role/dapr-sentry
   path: /rules//events/*/create
   why: sentry reports problems of the trust bundle as Events
+- object: Role/dapr-sentry
+  path: /rules//secrets/dapr-trust-bundle/list
+  why: sentry watches the trust bundle, so that it signs with a new one without a restart
+- object: Role/dapr-sentry
+  path: /rules//secrets/dapr-trust-bundle/watch
+  why: as for list
 
 # Rights that nothing uses.
 - object: ClusterRole/dapr-operator-admin
   path: /rules/apiextensions.k8s.io/customresourcedefinitions/*
-  why: only the CRD with the conversion webhook is read and patched
+  why: only the CRD with the conversion webhook is watched and patched
 - object: "*Role/dapr-operator*"
   path: /rules/dapr.io/*/get
   why: resources are listed and watched; only the system Configuration is read by its name
@@ -239,7 +245,7 @@
   why: sentry never deletes the certificate authority
 - object: Role/dapr-sentry
   path: /rules//configmaps/dapr-trust-bundle/*
-  why: it is read and written, and never watched
+  why: sentry never deletes it
 - object: Role/dapr-sentry
   path: /rules/dapr.io/configurations/*
   why: the ClusterRole has them already

@@ -196,7 +196,7 @@ fn evictions_before_a_root_ends_need_no_right_to_change_a_workload_or_delete_a_p
         added.collect::<Vec<_>>().join(" ")
     };
     let needed = "mutatingwebhookconfigurations/get namespaces/get pods/eviction/create replicasets/get daemonsets/get \
-                  replicationcontrollers/get configmaps/get";
+                  replicationcontrollers/get configmaps/get configmaps/list configmaps/watch";
     assert_eq!([added("1080h"), added("0")], [needed, ""]);
     let objects = render(&["--set", "dapr_operator.evictBeforeRootEnds=1080h"]);
     assert_eq!(variable(container(&objects, "dapr-operator"), "DAPRCP_OPERATOR_EVICT_BEFORE_ROOT_ENDS"), Some("1080h"));
@@ -211,10 +211,14 @@ fn an_operator_that_may_not_read_all_secrets_cannot_point_a_webhook_at_them() {
         ("global.rbac.namespaces={shop}", false),
     ] {
         let objects = render(&["--set", set]);
-        let rules = object(&objects, "ClusterRole", "dapr-operator-admin")["rules"].to_string();
+        let may_write = rights(&objects, "ClusterRole", "dapr-operator-admin").iter().any(|right| {
+            right
+                .strip_prefix("validatingwebhookconfigurations/")
+                .is_some_and(|verb| !["get", "list", "watch"].contains(&verb))
+        });
         let is_rendered =
             objects.values().any(|it| it["webhooks"].is_array() && it["metadata"]["name"] == "dapr-operator");
-        assert_eq!([rules.contains("validatingwebhook"), is_rendered], [has_webhook; 2], "{set}");
+        assert_eq!([may_write, is_rendered], [has_webhook; 2], "{set}");
     }
 }
 
