@@ -56,5 +56,10 @@ pub fn draw(traffic: &Trends, filter: impl Fn(&Link, &Trend) -> bool, options: &
         "p95" => plot(wanted[row].1, |point| point.p95_ms, 0.0, now),
         _ => html! {},
     };
-    html! { @if wanted.is_empty() { p.muted { "No such requests were measured." } } @else { (table(&COLUMNS, &rows.collect::<Vec<_>>(), &plots, options, root)) } }
+    let none = if traffic.all.is_empty() {
+        "No rates are known yet. They need two readings with requests between them."
+    } else {
+        "No such requests were measured."
+    };
+    html! { @if wanted.is_empty() { p.muted { (none) } } @else { (table(&COLUMNS, &rows.collect::<Vec<_>>(), &plots, options, root)) } }
 }

@@ -266,7 +266,7 @@ impl Report {
         vec![
             Block::Note(self.summary()),
             Block::Heading("Needs attention".into()),
-            Block::table(&["status", "check", "cause", "fix"], advised, "Nothing."),
+            Block::table(&["status", "check", "cause", "fix"], advised, "No check of the installation."),
             Block::Heading("Passed".into()),
             Block::table(&["status", "check", "result"], good.iter().map(cells), "Nothing."),
         ]

@@ -87,8 +87,9 @@ fn counted(target: &Target<'_, '_>) -> Option<Cause> {
     let cause = Cause::fault(reason, message, fix.collect::<Vec<_>>().join("; ")).since(streak.since());
     let mut others = sidecar.recent().filter(|(peer, _)| peer.kind.is_inbound() == symptom.peer.kind.is_inbound());
     let is_open = symptom.extent == Extent::All && has_lasted && meaning == Meaning::Unclear;
-    let doubt = (is_open && others.all(|(_, counts)| counts.only_fails() || counts.successes == 0.0))
-        .then(|| format!("whether the failures of {subject} are normal work: no other request succeeds"));
+    let doubt = (is_open && others.all(|(_, counts)| counts.only_fails() || counts.successes == 0.0)).then(|| {
+        format!("whether the failures of {subject} are normal work: no other request succeeds, reads of state aside")
+    });
     let component = target.component().filter(|_| reason == "ComponentFails").map(|one| one.name.clone());
     Some(Cause { component, failing: Some(what), peers: vec![symptom.peer.clone()], doubt, ..cause.only_if(is_fault) })
 }
@@ -129,6 +130,7 @@ fn advice(&Target { app, sidecar, symptom, .. }: &Target<'_, '_>, streak: &Strea
     let logs = app.logs(sidecar.pod, SIDECAR);
     let fix = match (symptom.peer.kind, status) {
         (_, "413" | "ResourceExhausted") => "if the requests are large, raise dapr.io/max-body-size",
+        (Kind::State, "409" | "Aborted") => "if the app means to write, let it read the current ETag first",
         _ if symptom.extent == Extent::All && symptom.counts.successes > 0.0 => {
             "see whether the state store is full or read-only, or denies writes"
         }
@@ -154,9 +156,7 @@ fn advice(&Target { app, sidecar, symptom, .. }: &Target<'_, '_>, streak: &Strea
         (Kind::Publish, "403" | "PermissionDenied") => {
             "allow the topic in the pub/sub's publishingScopes and allowedTopics"
         }
-        (Kind::Call | Kind::Actor, _) => {
-            "the caller gets the error as its answer; its log or that of the callee tells why"
-        }
+        (Kind::Call | Kind::Actor, _) => "the error is in the answer that the caller gets; let the caller log it",
         (kind, _) if streak.0.is_empty() && !kind.is_inbound() => {
             &format!("the app gets the error as its answer; with dapr.io/log-level: debug, `{logs}` has it too")
         }

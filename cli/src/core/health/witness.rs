@@ -44,7 +44,8 @@ pub fn is_about(target: &Target<'_, '_>, line: &Line) -> bool {
         // daprd logs each failed delivery itself. A Component's own line may quote the message's key.
         Kind::Consume => {
             // Only the lines about dropped messages and bulk deliveries lack the topic.
-            let may_lack_topic = target.symptom.counts.ambiguous > 0.0 || name.is_empty();
+            let may_lack_topic =
+                target.symptom.counts.ambiguous + target.symptom.counts.refusals > 0.0 || name.is_empty();
             let is_any = may_lack_topic && line.has_any(&DELIVERIES) && !line.has("topic");
             line.component.is_none() && (is_any || topic.as_ref().is_some_and(|topic| line.names(topic)))
         }

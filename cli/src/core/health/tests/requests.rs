@@ -238,6 +238,11 @@ fn messages_are_a_fault_if_different_ones_fail_and_the_answer_stays_private() {
     );
     let expired = "t level=warning msg=\"dropping expired pub/sub event ID\"";
     subscriber(&["cart"]).counts(60, &[&dropped], &[]).repeats(60, expired).is(Health::Healthy, "(MessagesRefused)");
+    let unwanted = ACCEPTED.replace("status=", "process_status=\"drop\",status=");
+    let told = "t level=warning msg=\"DROP status returned from app while processing pub/sub event ID\"";
+    let filter = |lines: &[&str]| subscriber(&["cart"]).counts(60, lines, &[]).repeats(60, told);
+    assert!(filter(&[&unwanted]).is(Health::Healthy, "(MessagesRefused)").contains("DROP status"));
+    filter(&[&unwanted, ACCEPTED]).is(Health::Healthy, "");
 }
 
 #[test]
