@@ -244,9 +244,6 @@
   path: /rules//secrets/dapr-trust-bundle/delete
   why: sentry never deletes the certificate authority
 - object: Role/dapr-sentry
-  path: /rules//configmaps/dapr-trust-bundle/*
-  why: sentry never deletes it
-- object: Role/dapr-sentry
   path: /rules/dapr.io/configurations/*
   why: the ClusterRole has them already
 - object: ClusterRole/dapr-injector
