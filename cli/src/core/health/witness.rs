@@ -80,6 +80,8 @@ pub fn hear<'a>(target: &Target<'_, 'a>) -> (Streak<'a>, Meaning) {
     let are_retries = (1..FAILURES.into()).contains(&ids.collect::<BTreeSet<_>>().len());
     let is_http_binding = target.component().is_some_and(|one| one.has_type("bindings.http"));
     let meaning = match () {
+        // A delivery is refused without an error only on purpose, and without a log line if no route matches.
+        () if symptom.peer.kind == Kind::Consume && symptom.counts.errors == 0.0 => Meaning::Normal,
         () if are_retries && !holds_up_messages(target) => Meaning::Normal,
         () if streak.status() == Some("404") && is_for_all_apps(target) => {
             let mut sidecars = target.neighbours().flat_map(Subject::serving).filter_map(Running::reading);

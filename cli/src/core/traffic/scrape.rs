@@ -70,7 +70,7 @@ fn answer(labels: &str) -> Outcome {
 fn outcome(kind: Kind, labels: &str) -> Outcome {
     let status = ["success", "status", "process_status"].iter().find_map(|name| label(labels, name));
     match (status, label(labels, "operation")) {
-        // The app has answered DROP on purpose.
+        // The app has answered DROP, or no route of the subscription matches the message.
         (Some("success"), _) if label(labels, "process_status") == Some("drop") => Outcome::Refusal,
         (None | Some("true" | "success" | "terminated"), _) => Outcome::Success,
         (Some("drop"), _) | (_, Some("transaction")) => Outcome::Ambiguous,

@@ -243,6 +243,7 @@ fn messages_are_a_fault_if_different_ones_fail_and_the_answer_stays_private() {
     let filter = |lines: &[&str]| subscriber(&["cart"]).counts(60, lines, &[]).repeats(60, told);
     assert!(filter(&[&unwanted]).is(Health::Healthy, "(MessagesRefused)").contains("DROP status"));
     filter(&[&unwanted, ACCEPTED]).is(Health::Healthy, "");
+    subscriber(&["cart"]).counts(60, &[&unwanted], &[]).is(Health::Healthy, "(MessagesRefused)");
 }
 
 #[test]
