@@ -13,7 +13,7 @@ use crate::core::output::words::{printable, when};
 
 /// The interval in seconds at which a page reloads itself.
 const REFRESH: u8 = 15;
-/// The same interval while a part of the page lacks its first reading.
+/// The interval in seconds at which a page reloads itself while a part of it lacks its first reading.
 const REFRESH_SOON: u8 = 2;
 /// The navigation menu: the path of each page, relative to the secret base path, and its title.
 const MENU: [(&str, &str); 9] = [

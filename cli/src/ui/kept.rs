@@ -82,6 +82,7 @@ impl<T: Send + Sync + 'static> Kept<T> {
                         Err(error) if it.value.is_some() => it.error = Some(format!("{error:#}")),
                         Err(error) => (it.time, it.error) = (time, Some(format!("{error:#}"))),
                     });
+                    // The pause is at least as long as the reading, so that a slow cluster gets time to recover.
                     sleep(period.saturating_sub(began.elapsed()).max(began.elapsed())).await;
                     if visited.borrow().elapsed() >= linger {
                         break;

@@ -83,9 +83,9 @@ pub struct Workflows {
 /// Results of the first workflows of one side.
 #[derive(Debug, Clone, Copy)]
 pub struct FirstWorkflows {
-    /// How many of them have waited 2 s.
+    /// The number of first workflows that have waited 2 s.
     pub stalled: f64,
-    /// Their median duration, in seconds.
+    /// The median duration of the first workflows, in seconds.
     pub duration: f64,
 }
 

@@ -36,6 +36,7 @@ impl Kubelet {
                     if let Err(error) = start_pods(&cluster, &pods, selector, &print).await {
                         say(format!("the kubelet tries again: {error:#}"));
                     }
+                    // This is only the interval at which the kubelet looks for new pods. No assertion depends on it.
                     sleep(Duration::from_millis(300)).await;
                 }
             });
