@@ -51,7 +51,7 @@ impl<R: Read + Seek> Export<R> {
             }
         }
         if input.position < size {
-            return Err(input.damaged("more follows after its end"));
+            return Err(input.damaged("there is trailing data"));
         }
         input.go_to(jobs.0)?;
         Ok(Self { input, counters, unread_jobs: jobs.1 })
@@ -211,7 +211,7 @@ mod tests {
             (b"\x02\x01\x0fdapr/counters/a\x01\xff\0", "invalid varint"),
             (b"\x03\0\0", "it has a field 3, allowed are 1 and 2"),
             (b"\x80", "a number has more than 8 bytes"),
-            (b"\0\0", "more follows after its end"),
+            (b"\0\0", "there is trailing data"),
         ] {
             let error = read(&with_fields(fields)).expect_err(expected).to_string();
             assert!(error.starts_with("the backup is damaged") && error.ends_with(expected), "{error}");

@@ -118,7 +118,7 @@ impl<R: Read> FrameReader<R> {
     /// Checks that the input is exhausted, and fails if any data is left.
     pub fn end(&mut self) -> Result<(), FileError> {
         let is_at_end = self.taken == self.frame.len() && self.read_up_to(1)?.is_empty();
-        if is_at_end { Ok(()) } else { Err(self.damaged("more follows after its end")) }
+        if is_at_end { Ok(()) } else { Err(self.damaged("there is trailing data")) }
     }
 
     fn next_frame(&mut self) -> Result<(), FileError> {

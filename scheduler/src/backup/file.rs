@@ -105,7 +105,7 @@ mod tests {
         for length in 0..file.len() {
             assert_eq!(fault(&file[..length]), format!("the backup is incomplete: it ends after {length} bytes"));
         }
-        assert!(fault(&[&file[..], &[0]].concat()).ends_with("more follows after its end"));
+        assert!(fault(&[&file[..], &[0]].concat()).ends_with("there is trailing data"));
     }
 
     #[test]
