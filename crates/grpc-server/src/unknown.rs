@@ -37,7 +37,8 @@ impl UnknownMessages {
                 namespace,
                 app_id,
                 left_out,
-                "ignored what a newer sidecar sent; upgrade the control plane if the app needs that feature"
+                "ignored an unknown field or message from a newer sidecar; upgrade the control plane if the app needs \
+                 that feature"
             );
         }
     }

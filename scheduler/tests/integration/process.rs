@@ -55,7 +55,7 @@ async fn what_only_a_newer_sidecar_knows_is_counted_and_ends_no_stream() {
         }
     }
     scheduler.until_metrics(&["dapr_scheduler_unknown_messages_total 2"]).await;
-    assert_eq!(scheduler.process.log().matches("ignored what a newer sidecar sent").count(), 2);
+    assert_eq!(scheduler.process.log().matches("ignored an unknown field or message from a newer sidecar").count(), 2);
 }
 
 /// Has the encoding of a request to schedule a job, and with only its first field that of a stream's first message.
