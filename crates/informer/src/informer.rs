@@ -243,7 +243,7 @@ impl<T: Send, M: FnMut(&Object<'_>) -> Option<T> + Send, E: FnMut(Event<T>) + Se
                 }
                 event = events.try_next() => event,
                 () = sleep_until(dead_at) => {
-                    break Some(Failure::new(FailureKind::NoResponse, "no event and no end of the watch in time"));
+                    break Some(Failure::new(FailureKind::NoResponse, "the watch stayed silent past its timeout"));
                 }
             };
             has_bookmarks |= matches!(event, Ok(Some(WatchEvent::Bookmark(_))));
