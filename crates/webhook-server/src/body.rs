@@ -61,7 +61,7 @@ pub enum BodyError {
     },
     /// The body's size could not be reserved in time, because other requests use the memory budget of the server or of
     /// this client address.
-    #[error("too many requests under way, try again")]
+    #[error("too many requests in flight, try again")]
     NoRoom,
     /// The body did not arrive in time.
     #[error("body was not received in time")]

@@ -231,7 +231,7 @@ async fn a_body_that_finds_no_room_in_time_is_refused_with_a_reason() {
     wait_until("both are read", DEADLINE, async || (rig.counters.in_flight.get() == 2).then_some(())).await;
     let mut third = rig.connect(HOSTILE).await;
     let answer = ask(&mut third, "/?timeout=500ms", &vec![b'x'; 1 << 20]).await;
-    assert!(answer.starts_with("HTTP/1.1 503") && answer.contains("too many requests under way"), "{answer}");
+    assert!(answer.starts_with("HTTP/1.1 503") && answer.contains("too many requests in flight"), "{answer}");
     assert_eq!(rig.counters.no_room.get(), 1);
 }
 

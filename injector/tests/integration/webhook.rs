@@ -204,7 +204,7 @@ async fn an_unreadable_body_is_refused_with_the_reason() {
     for (error, status, text) in [
         (BodyError::TooLarge { limit: 9 }, 413, "body exceeds 9 bytes\n"),
         (BodyError::TooSlow, 408, "body was not received in time\n"),
-        (BodyError::NoRoom, 503, "too many requests under way, try again\n"),
+        (BodyError::NoRoom, 503, "too many requests in flight, try again\n"),
         (BodyError::Broken, 400, "empty body\n"),
     ] {
         let failing = Body::from_stream(futures::stream::iter([Err::<String, _>(error)]));
