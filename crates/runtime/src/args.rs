@@ -37,7 +37,8 @@ pub struct LogArgs {
     /// File to append the log to, besides --log-outputs.
     #[arg(long, value_name = "FILE", default_value = "")]
     pub log_file: String,
-    /// MiB after which a log file is rotated. Empty or 0: 100 if one of the next three flags is set, otherwise never.
+    /// Size in MiB at which a log file is rotated. Empty or 0: 100 if one of the next three flags is set, otherwise
+    /// never.
     #[arg(long, value_name = "MIB", default_value = "")]
     pub log_file_max_size: String,
     /// Number of rotated log files to keep; empty or 0 means all.
