@@ -46,11 +46,11 @@ pub struct PeerArgs {
     /// once; remove it afterwards.
     #[arg(long, value_name = "ID", default_value = "")]
     pub force_new_cluster: String,
-    /// IP address of this replica, which it tells the others. They then reach it although DNS has an outdated address.
+    /// IP address that this replica advertises to the others, so that they reach it even while DNS is outdated.
     #[arg(long, value_name = "IP")]
     peer_ip: Option<IpAddr>,
-    /// Address that leads to the Raft port of any replica, such as a Service. Replicas with --peer-ip meet there if all
-    /// have moved.
+    /// Address that routes to any replica's Raft port, such as a Service. Replicas with --peer-ip find each other
+    /// through it if all IPs have changed.
     #[arg(long, value_name = "HOST:PORT", value_parser = peer_address)]
     peer_service: Option<String>,
 }
@@ -78,7 +78,8 @@ pub struct IdentityArgs {
     /// host:port of sentry; by default the Service dapr-sentry in the own namespace.
     #[arg(long, value_name = "ADDRESS", default_value = "")]
     sentry_address: String,
-    /// Where it runs: standalone or kubernetes. With kubernetes, the pod's token proves the identity to sentry.
+    /// Where the service runs: standalone or kubernetes. With kubernetes, the pod's token proves the identity to
+    /// sentry.
     #[arg(long, value_name = "MODE", default_value = "standalone")]
     mode: String,
 }

@@ -43,7 +43,10 @@ const CLAIM_LIMIT: Duration = Duration::from_secs(3);
 pub enum Unhealthy {
     #[error("raft's core has been silent for {for_secs} s: its log store hangs")]
     Silent { for_secs: u64 },
-    #[error("cluster {other} has this member, but it founded cluster {own} alone: its list of members is too short")]
+    #[error(
+        "this replica is a member of cluster {other}, but founded cluster {own} alone: its initial cluster must list \
+         all replicas"
+    )]
     Claimed {
         /// The cluster that this node bootstrapped.
         own: String,

@@ -338,7 +338,7 @@ impl Store {
         let identify = || -> Io<_> {
             *self.shared.committed.lock() = self.stored_commit()?;
             if !self.holds_nothing()? {
-                let node = self.number(NODE)?.ok_or_else(|| corrupted("a log without the number of its member"))?;
+                let node = self.number(NODE)?.ok_or_else(|| corrupted("the log has no node id"))?;
                 return Ok(Identity { node, cluster: self.cluster()? });
             }
             let node = random_id();

@@ -35,7 +35,7 @@ const LONG_WAIT: Duration = Duration::from_secs(30);
 
 /// The cluster has permanently lost its quorum, and this member has no log on disk to recover it from.
 #[derive(Debug, thiserror::Error)]
-#[error("most members of cluster {cluster} lost their logs, and this one keeps its own in memory only")]
+#[error("most members of cluster {cluster} lost their logs, and this member's log is in memory only")]
 pub struct MajorityLost {
     cluster: ClusterId,
 }
@@ -310,7 +310,8 @@ impl MembershipTask {
         if !members.is_empty() && self.warnings.next(Warning::OtherHistory).is_some() {
             tracing::warn!(
                 ?members,
-                "these members have another history, as after a restore: start the missing members"
+                "the Raft logs of these members have diverged from this one, as after a restore: start the missing \
+                 members"
             );
         }
         members

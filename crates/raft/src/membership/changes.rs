@@ -234,7 +234,7 @@ impl MembershipChanges {
         }
         // The member may have been repaired since it sent the request.
         if !peers.probe(damaged).await.is_some_and(|state| state.damaged) {
-            return Err(Status::failed_precondition(format!("{} does not say that it is damaged", damaged.name)));
+            return Err(Status::failed_precondition(format!("{} does not report a damaged store", damaged.name)));
         }
         let present = peers.liveness.followers(asked.saturating_sub(LEADER_LEASE));
         let is_present = |id: &NodeId| *id == peers.local.id || present.contains(id);
@@ -245,7 +245,9 @@ impl MembershipChanges {
             all.iter().filter(|name| ***name != damaged.name).partition(|name| sound.contains(*name));
         let has_vote = members.voter_ids().any(|id| gone.contains(&id));
         if let Some(missing) = missing.first().filter(|_| has_vote && voting.len() < majority(all.len())) {
-            return Err(Status::failed_precondition(format!("{missing} does not vote, and the rest is no majority")));
+            return Err(Status::failed_precondition(format!(
+                "{missing} is not an active voter, and the others are no quorum"
+            )));
         }
         self.remove_from(&members, &gone).await
     }

@@ -27,7 +27,7 @@ pub enum StartError {
     #[error("cannot start raft")]
     Refused(#[from] RaftError<Types, ConfigError>),
     /// With `--force-new-cluster`, the node got no certificate.
-    #[error("cannot ask the other members whether their cluster lives")]
+    #[error("cannot ask the other members whether their cluster still has a quorum")]
     Transport(#[from] tonic::Status),
     /// Raft stopped during the start.
     #[error("raft stopped")]

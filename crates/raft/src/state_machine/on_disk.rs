@@ -216,7 +216,7 @@ impl<D: Durable> OnDisk<D> {
                 Ok(())
             }
             SnapshotData::Whole(_) | SnapshotData::Outgoing { .. } => {
-                Err(unwritten(format!("it is no checkpoint of format {}", self.machine.store.format()).into()))
+                Err(unwritten(format!("the data is not a checkpoint of format {}", self.machine.store.format()).into()))
             }
         }
     }

@@ -137,13 +137,16 @@ impl Peers {
         let (ours, theirs) = (self.store.lineage(), Lineage::parse(replaced));
         if ours.gives_way(own, other, &theirs) && self.store.is_blank().await.is_ok_and(|is_blank| !is_blank) {
             self.store
-                .condemn(StoreHealth::Replaced, format!("the new cluster {other} has replaced its cluster {own}"))
+                .condemn(
+                    StoreHealth::Replaced,
+                    format!("the new cluster {other} has replaced this store's cluster {own}"),
+                )
                 .await;
         } else if own == other
             && !theirs.clusters().iter().all(|cluster| ours.has(*cluster))
             && let Err(error) = self.store.extend_lineage(theirs.clusters().to_vec()).await
         {
-            tracing::warn!(%error, "cannot store which clusters this one has replaced");
+            tracing::warn!(%error, "cannot save the ids of the clusters that this cluster has replaced");
         }
     }
 

@@ -255,7 +255,7 @@ impl PeerService {
         };
         self.liveness.leader_contacted(committed);
         if mends && reply == Appended::All && self.store.mended().await {
-            tracing::info!("the leader has completed the log, and this member votes again");
+            tracing::info!("the leader has sent the missing log entries, and this member votes again");
         }
         Ok(codec::append_reply(&reply))
     }
@@ -315,7 +315,7 @@ impl PeerService {
     /// it leads, and panic.
     fn refuse_own_vote(&self, vote: &Vote) -> Result<(), Status> {
         if vote.leader_id.node_id == self.local.id {
-            return Err(Status::invalid_argument("the request has the vote of its own receiver"));
+            return Err(Status::invalid_argument("the request names its receiver as leader or candidate"));
         }
         Ok(())
     }

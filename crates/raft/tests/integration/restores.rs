@@ -228,5 +228,5 @@ async fn a_checkpoint_of_another_history_does_not_start_with_this_log() {
     let (options, store) = (options("a", &THREE), stored(&site.disks[0]));
     let started = Running::<Journal>::start_durable(&site.net, options, store, &volumes[0], SHORT).await;
     let error = runtime::error_chain(&started.err().expect("it is refused"));
-    assert!(error.ends_with("they are of different copies"), "{error}");
+    assert!(error.ends_with("they are from different copies of the store"), "{error}");
 }

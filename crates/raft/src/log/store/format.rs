@@ -29,7 +29,9 @@ impl Store {
     }
 
     pub(super) fn read_format(&self) -> Io<()> {
-        let stored = self.raw(FORMAT)?.map(|bytes| bytes.try_into().map_err(|_| corrupted("the format is no number")));
+        let stored = self
+            .raw(FORMAT)?
+            .map(|bytes| bytes.try_into().map_err(|_| corrupted("the format version is not a number")));
         self.shared.format.store(stored.transpose()?.map_or(1, u32::from_be_bytes), Ordering::Release);
         Ok(())
     }

@@ -66,7 +66,7 @@ impl Store {
         if self.check_verdict().is_ok()
             && let Err(error) = self.run(condemn).await
         {
-            tracing::warn!(%error, "cannot store that this log must not be used again");
+            tracing::warn!(%error, "cannot mark the Raft log as unusable on disk");
         }
     }
 
@@ -101,7 +101,7 @@ impl Store {
     pub(crate) async fn mended(&self) -> bool {
         let was_torn = self.faults.forget(StoreHealth::Torn);
         if was_torn && let Err(error) = self.run(|store| store.mark(TORN, false)).await {
-            tracing::warn!(%error, "cannot store that the log is complete: its next start compares it again");
+            tracing::warn!(%error, "cannot mark the Raft log as complete on disk: the next start checks it again");
         }
         was_torn
     }
@@ -213,7 +213,7 @@ impl Store {
             }
             Some(_) => self.doubt_after(last).and_then(|()| self.drop_until(applied)).map_err(|e| self.failed(e)),
             None if last.is_some() && self.history(|history| history.lacks(applied)) => fail(format!(
-                "the checkpoint has another entry {} than the log: they are of different copies",
+                "checkpoint and log differ at entry {}: they are from different copies of the store",
                 applied.index
             )),
             None => Ok(()),

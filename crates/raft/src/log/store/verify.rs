@@ -23,7 +23,7 @@ impl Store {
         }
         let check = || builder().create_with_backend(Overlay::open(file)?)?.check_integrity();
         // redb does not validate what it reads, so it can panic on a damaged file.
-        let checked = catch_unwind(check).map_err(|_| damaged("it is no database"))?;
+        let checked = catch_unwind(check).map_err(|_| damaged("the file is not a database"))?;
         checked.map(drop).map_err(|error| OpenError::Database { path, source: Box::new(error.into()) })
     }
 
