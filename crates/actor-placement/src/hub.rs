@@ -172,7 +172,7 @@ impl Hub {
     fn notice_suspension(&mut self, now: Moment) {
         if let Some(gap) = self.suspensions.check(now) {
             self.context.metrics.pauses.inc();
-            tracing::warn!(?gap, "this process did not run for a while: another replica may lead now");
+            tracing::warn!(?gap, "this process was paused for a while: another replica may lead now");
             if let Some((coordinator, local)) = self.leading() {
                 coordinator.step_all(local, &Event::Suspended { gap });
             }

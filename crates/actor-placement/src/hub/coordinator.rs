@@ -229,7 +229,7 @@ impl Coordinator {
         {
             tracing::warn!(
                 %namespace, %host, %other, left_out,
-                "sidecars may name different owners for actors of these hosts"
+                "sidecars may disagree on which of these hosts owns an actor"
             );
         }
     }
@@ -254,7 +254,7 @@ impl Coordinator {
             tracing::warn!(
                 %namespace, app_id, host, ?limit, left_out,
                 "a host has not finished its actor calls in time, so the hosts that gain its actors wait for it: \
-                 a shorter drainOngoingCallTimeout of the app, or quicker deactivations, avoid that"
+                 shorten the app's drainOngoingCallTimeout, or deactivate actors faster"
             );
         }
     }
@@ -264,8 +264,8 @@ impl Coordinator {
             let limit = self.context.options.settings.drain_limit;
             tracing::warn!(
                 %namespace, app_id, host, ?limit, left_out,
-                "a host has not given up its actors within the limit, so they move and may run twice: \
-                 find out what its app waits for, or raise global.actors.drainLimit"
+                "a host has not deactivated its actors within the drain limit, so they move and may run twice: find \
+                 out what its app waits for, or raise global.actors.drainLimit"
             );
         }
     }

@@ -154,8 +154,8 @@ impl LocalStreams {
             if let Some(left_out) = self.context.log_limiter.next(namespace.clone()) {
                 tracing::warn!(
                     %namespace, app_id = %state.host.id, host = %state.host.name, left_out,
-                    "a sidecar gets no lease, because its last one expired while it was renewed: \
-                     check that dapr.io/actors-disseminate-timeout is at least 10s, and that the pod gets enough CPU"
+                    "a sidecar gets no lease, because its previous lease expired despite renewals: check that \
+                     dapr.io/actors-disseminate-timeout is at least 10s, and that the pod gets enough CPU"
                 );
             }
         }
