@@ -90,7 +90,7 @@ impl Addresses {
     pub async fn restore(&self) -> Result<()> {
         self.undo(STABLE, json!({ "selector": { REVISION: null }, "publishNotReadyAddresses": null })).await?;
         self.undo(HEADLESS, json!({ "selector": { REVISION: null } })).await?;
-        unless_refused("an additional address of placement may be left", self.remove_stable()).await.map(drop)
+        unless_refused("placement's temporary EndpointSlice may be left behind", self.remove_stable()).await.map(drop)
     }
 
     /// Undoes [`Self::add_stable`].

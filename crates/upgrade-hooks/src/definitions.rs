@@ -34,7 +34,7 @@ async fn apply_file(api: &Api<CustomResourceDefinition>, path: &Path) -> Result<
     };
     let spec = &wanted["spec"];
     if let Some(field) = lost_field(&serde_json::to_value(installed.spec.versions)?, &spec["versions"]) {
-        println!("keeping CRD {name}: it has {field}, which objects would lose with that of this chart");
+        println!("keeping CRD {name}: this chart's CRD lacks {field}, so objects would lose that field");
         return Ok(());
     }
     println!("updating CRD {name}");

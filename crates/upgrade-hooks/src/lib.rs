@@ -58,17 +58,17 @@ const LEFT_TO_KUBERNETES: &str = "Kubernetes replaces the pods itself, so actors
 pub enum Step {
     /// Before the change: keep the running pods.
     Prepare,
-    /// After the change, also after one that failed: replace them.
+    /// After the change, even a failed one: replace the pods.
     Finish,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Change {
-    /// Nothing that needs these steps.
+    /// Placement needs neither step.
     Keep,
-    /// Its pods are replaced, or it is created.
+    /// Placement is installed, or its pods are replaced.
     Replace,
-    /// The scheduler takes its place.
+    /// Placement is removed, and the scheduler places actors.
     Remove,
 }
 
@@ -208,7 +208,7 @@ impl Release {
         self.addresses.add_stable().await?;
         if self.scheduler.has_pods_with(SERVES_PLACEMENT).await? {
             self.addresses.take_all_out_of_dns().await?;
-            println!("waiting {:?} until DNS no longer gives the pods of the scheduler for placement", self.dns_expiry);
+            println!("waiting {:?} until placement's DNS name no longer resolves to scheduler pods", self.dns_expiry);
             sleep(self.dns_expiry).await;
         }
         Ok(())
