@@ -47,17 +47,17 @@ pub enum Hazard {
     NoInjector,
     #[error("{0} has no ready replica, so a new sidecar would not become ready")]
     ServiceDown(&'static str),
-    #[error("the selectors of the injector's webhook leave it out")]
+    #[error("the selectors of the injector's webhook do not match it")]
     NotSelected,
-    #[error("its sidecar was not injected, so a new pod would have the same")]
+    #[error("its sidecar was not injected, so a new pod would have the same sidecar")]
     NotInjected,
     #[error("a Job would lose its work")]
     Job,
     /// The pod's controller cannot be read. Contains the controller's kind.
-    #[error("its {0} cannot be read, so a replacement cannot be followed")]
+    #[error("its {0} cannot be read, so there is no way to wait for a replacement")]
     UnknownController(String),
     /// Another object, such as an Argo Rollout, owns the workload. Contains the owner's kind.
-    #[error("it belongs to a {0}, which decides about its pods")]
+    #[error("it belongs to a {0}, which manages its pods")]
     Owned(String),
     #[error("new pods of its controller keep coming back with the same fault")]
     ComesBack,
@@ -73,7 +73,7 @@ pub enum Hazard {
     Pinned,
     #[error("its rollouts are paused")]
     Paused,
-    #[error("a partition keeps some of its pods")]
+    #[error("rollingUpdate.partition keeps some of its pods from being replaced")]
     Partitioned,
     #[error("with the strategy OnDelete, a restart replaces no pod")]
     OnDelete,

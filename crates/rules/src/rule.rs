@@ -120,24 +120,24 @@ rules! {
     1011 MISSING_SECRET_STORE Error "A secret store does not exist for the app",
         "the sidecar starts without this object", "create the secret store in this namespace, with the app in its scopes";
     1012 SECRET_STORE_CYCLE Error "Secret stores need each other",
-        "the sidecar starts without any of them", "let one of them read a Kubernetes Secret";
+        "the sidecar starts without any of these stores", "let one of the stores read a Kubernetes Secret";
     1013 NO_APPS Info "A namespace has resources but no app",
         "no sidecar gets the object, because sidecars see only their own namespace", "move it to the namespace of its apps";
     1014 UNKNOWN_SCOPE Warning "A scope names no app",
         "the app that was meant does not get the object", "write the value of the app's annotation dapr.io/app-id";
     1016 TWO_ACTOR_STORES Error "An app gets two actor state stores",
-        "the app's sidecars exit at their start", "keep actorStateStore in one of them, or separate them by scopes";
+        "the app's sidecars exit at their start", "keep actorStateStore in only one store, or separate them by scopes";
     1017 NO_ACTOR_STORE Error "An app has actors but no actor state store",
         "daprd 1.18 hosts none of its actors and workflows, and older ones keep no state for them",
         "give it a state store with actorStateStore: \"true\"";
     1018 UNFIT_ACTOR_STORE Error "A state store cannot hold the state of actors",
         "actors cannot read or save their state, and workflows do not work",
         "use a store with transactions, such as state.postgresql or state.redis";
-    1019 KEY_PREFIX Warning "keyPrefix is almost a strategy",
+    1019 KEY_PREFIX Warning "keyPrefix looks like a misspelled strategy",
         "the text itself is the prefix, so all apps share their keys", "write appid, name, namespace or none";
     1020 BAD_SCHEDULE Error "A cron schedule is invalid", EXITS, "write a schedule such as \"0 3 * * *\" or \"@every 15m\"";
     1021 CRON_ON_REPLICAS Info "A cron binding reaches several pods",
-        "it fires in each of them", "to run once, use the jobs API or scope it to an app with one replica";
+        "the binding fires in every pod", "to run once, use the jobs API or scope it to an app with one replica";
     1022 TOPIC_SCOPES Warning "The topic scopes of a pub/sub do not match",
         "the entry has no effect", "write APP=TOPIC,TOPIC;APP=TOPIC with existing app IDs";
     1023 SHARED_CONSUMER Warning "Apps share a consumer group",
@@ -169,9 +169,10 @@ rules! {
     2005 BAD_MATCH Error "A routing rule is invalid", EXITS, "write a CEL expression such as event.type == \"order\"";
     2006 NO_APP_PORT Warning "A subscriber has no port", "no message is delivered", "add dapr.io/app-port to the app's pods";
     2007 DEAD_LETTER_AT_ONCE Info "A dead letter topic has no retries before it",
-        "a message goes there at its first failure", "add a Resiliency with an inbound retry for the pub/sub";
+        "a message goes to the dead letter topic at its first failure",
+        "add a Resiliency with an inbound retry for the pub/sub";
     2008 DENIED_TOPIC Error "The pub/sub does not allow a topic", "no message is delivered", "allow the topic in the pub/sub";
-    2009 RULES_STAY Warning "Routing rules outlive a change as v1alpha1",
+    2009 RULES_STAY Warning "Routing rules remain after an update as v1alpha1",
         "messages still follow the stored rules, which this object does not show", "apply it as dapr.io/v2alpha1";
 
     3001 UNKNOWN_TARGET Warning "A resiliency target does not exist",
@@ -181,7 +182,8 @@ rules! {
         "name the callers in scopes";
     3003 BAD_POLICY Error "A resiliency policy is invalid",
         "sidecars log an error and ignore the rest of this Resiliency, with its targets", "correct the value";
-    3004 UNDEFINED_POLICY Error "A resiliency policy is not defined", "the target runs without it", "define the policy";
+    3004 UNDEFINED_POLICY Error "A resiliency policy is not defined",
+        "the target runs without the policy", "define the policy";
     3005 NOT_A_DEFAULT Warning "A policy looks like a default, but is none",
         "it is never used", "name it in a target, or give it the name of a default policy";
     3006 ENDLESS_RETRIES Info "Retries never end",
@@ -223,7 +225,7 @@ rules! {
         "the utilization is unknown and nothing scales, unless the installation or a LimitRange sets the request",
         "give the sidecar a request, or use a metric of the type ContainerResource";
     5010 SHARED_APP_ID Warning "Different apps have the same ID",
-        "calls and messages are spread over both", "give each app its own dapr.io/app-id";
+        "calls and messages are spread over both apps", "give each app its own dapr.io/app-id";
     5011 DEPRECATED_ANNOTATION Info "An annotation is deprecated", "a later sidecar may ignore it", "use its successor, with the value that the finding prints";
     5012 NO_SIDECAR Error "A running pod asked for a sidecar and has none",
         "the app cannot reach Dapr", "make sure that the injector runs, then delete the pod";
@@ -236,7 +238,7 @@ rules! {
         "add the annotation dapr.io/enable-native-sidecar: \"true\" to the pods";
 
     6001 NOT_RELOADED Warning "A resource is newer than a sidecar that does not reload it",
-        "the sidecar goes on without the change", "restart the app's pods";
+        "the sidecar runs without the change", "restart the app's pods";
     6002 ENDPOINT_HIDES_APP Warning "An HTTPEndpoint has the name of an app",
         "calls go to the endpoint instead of the app", "rename the HTTPEndpoint";
 }

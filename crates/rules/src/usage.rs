@@ -45,7 +45,7 @@ impl Usage {
     pub(crate) fn judge(self, rule: &Rule, severity: Severity, effect: String) -> Option<(Severity, String)> {
         Some(match self {
             Self::Patched if MENDED_BY_PATCHES.contains(&rule) => {
-                (Severity::Info, format!("{effect}, unless a patch mends it"))
+                (Severity::Info, format!("{effect}, unless a patch corrects it"))
             }
             Self::SelfHosted if ONLY_IN_KUBERNETES.contains(&rule) => return None,
             Self::SelfHosted if *rule == rule::UNKNOWN_FIELD => (Severity::Warning, "daprd ignores the field".into()),

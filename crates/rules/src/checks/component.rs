@@ -193,7 +193,7 @@ fn state(report: &mut Report<'_>) {
     let prefix = &setting(object, "keyPrefix")["value"];
     let is_strategy = KEY_PREFIXES.iter().any(|known| known.eq_ignore_ascii_case(text(prefix)));
     if let near @ Some(_) = nearest(text(prefix), KEY_PREFIXES).filter(|_| !is_strategy) {
-        report.add(KEY_PREFIX.at(prefix, format!("{} is no strategy", quoted(text(prefix)))).nearest(near));
+        report.add(KEY_PREFIX.at(prefix, format!("{} is not a known strategy", quoted(text(prefix)))).nearest(near));
     }
     let pair = ["outboxPublishPubsub", "outboxPublishTopic"];
     for [given, lacking] in [pair, [pair[1], pair[0]]] {

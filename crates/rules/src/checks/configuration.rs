@@ -73,11 +73,11 @@ fn tracing(report: &mut Report<'_>, tracing: &Value) {
             Ok(_) => "no request is traced",
             Err(_) => "one request in 10,000 is traced",
         };
-        report.add(draft.severity(Severity::Warning).effect(effect).fix("write a share, such as \"0.1\" for a tenth"));
+        report.add(draft.severity(Severity::Warning).effect(effect).fix("write a fraction, such as \"0.1\" for 10 %"));
     }
     let (protocol, address) = (&tracing["otel"]["protocol"], &tracing["otel"]["endpointAddress"]);
     if !text(address).is_empty() && !matches!(text(protocol), "" | "http" | "grpc") {
-        let draft = BAD_TRACING.at(protocol, format!("{} is no protocol of the exporter", quoted(text(protocol))));
+        let draft = BAD_TRACING.at(protocol, format!("{} is not a protocol of the exporter", quoted(text(protocol))));
         report.add(draft.effect(EXITS).fix("write http or grpc"));
     }
     if text(address).starts_with("http://") || text(address).starts_with("https://") {
@@ -109,14 +109,14 @@ fn access_control(report: &mut Report<'_>, control: &Value) {
         actions.extend(operations.iter().map(|operation| &operation["action"]).chain([&policy["defaultAction"]]));
         let verbs = operations.iter().flat_map(|operation| items(&operation["httpVerb"]));
         for verb in verbs.filter(|verb| verb.is_string() && !VERBS.contains(&text(verb))) {
-            let draft = BAD_ACCESS_POLICY.at(verb, format!("{} matches no method of HTTP", quoted(text(verb))));
+            let draft = BAD_ACCESS_POLICY.at(verb, format!("{} matches no HTTP method", quoted(text(verb))));
             report.add(
                 draft.fix("write a method in upper case, or \"*\"").nearest(report.budget.nearest(text(verb), VERBS)),
             );
         }
     }
     for at in actions.into_iter().filter(|at| !is_action(at)) {
-        let draft = BAD_ACCESS_POLICY.at(at, format!("{} is no action", quoted(text(at))));
+        let draft = BAD_ACCESS_POLICY.at(at, format!("{} is not a valid action", quoted(text(at))));
         report.add(draft.effect("it is read as deny").fix("write allow or deny"));
     }
 }
@@ -134,7 +134,7 @@ fn secret_scopes(report: &mut Report<'_>, scopes: &[Value]) {
             report.add(draft.effect(EXITS).fix("join them"));
         }
         if !is_action(access) {
-            let draft = BAD_SECRET_SCOPE.at(access, format!("{} is no access", quoted(text(access))));
+            let draft = BAD_SECRET_SCOPE.at(access, format!("{} is not a valid access", quoted(text(access))));
             report.add(draft.effect(EXITS).fix("write allow or deny"));
         }
         if !items(&scope["allowedSecrets"]).is_empty() && !items(&scope["deniedSecrets"]).is_empty() {

@@ -58,8 +58,9 @@ pub fn alone(report: &mut Report<'_>) {
     if let ([scope], Some((app, _)), None) = (object.scopes(), apps.next(), apps.next())
         && scope == app
     {
-        report
-            .add(SCOPED_TO_CALLEE.at(scope, format!("only app {} gets it, which is its only target app", quoted(app))));
+        report.add(
+            SCOPED_TO_CALLEE.at(scope, format!("app {} is both the only scope and the only target app", quoted(app))),
+        );
     }
 }
 
@@ -80,7 +81,7 @@ fn retry(report: &mut Report<'_>, policy: &Value) {
     let at = &policy["policy"];
     let is_known = matches!(text(at).to_ascii_lowercase().as_str(), "" | "constant" | "exponential");
     if !is_known {
-        let draft = BAD_POLICY.at(at, format!("{} is no policy of retries", quoted(text(at))));
+        let draft = BAD_POLICY.at(at, format!("{} is not a retry policy", quoted(text(at))));
         report.add(draft.fix("write constant or exponential"));
     }
     let (kind, read, unread) = if text(at).eq_ignore_ascii_case("exponential") {
@@ -97,7 +98,7 @@ fn retry(report: &mut Report<'_>, policy: &Value) {
         if let Some(bad) = text(at).split(',').find(|range| !range.is_empty() && !is_range(range, &codes)) {
             let fix =
                 format!("write codes or ranges from {} to {}, with commas and no spaces", codes.start(), codes.end());
-            report.add(BAD_POLICY.at(at, format!("{} is no status code or range", quoted(bad))).fix(fix));
+            report.add(BAD_POLICY.at(at, format!("{} is not a status code or range", quoted(bad))).fix(fix));
         }
     }
 }

@@ -112,7 +112,7 @@ impl fmt::Display for Effect {
             Self::Bare => f.write_str("no sidecar is injected"),
             Self::Refused => f.write_str("the API server refuses the pod"),
             Self::Exits => f.write_str("the sidecar exits at its start"),
-            Self::Hangs => f.write_str("it ends only if the app calls /v1.0/shutdown"),
+            Self::Hangs => f.write_str("the pod ends only if the app calls /v1.0/shutdown"),
             Self::Fails => f.write_str("this does not work"),
             Self::ReadAs(value) => write!(f, "it is read as {value}"),
             Self::Ignored => f.write_str("it is ignored"),

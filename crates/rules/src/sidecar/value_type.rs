@@ -173,9 +173,10 @@ fn resource(value: &str) -> Option<(Problem, Effect)> {
         return None;
     }
     match quantity::parse(value) {
-        Err(wanted) => {
-            Some((Problem::malformed(value, format!("{wanted}, so no resource annotation counts")), Effect::Ignored))
-        }
+        Err(wanted) => Some((
+            Problem::malformed(value, format!("{wanted}, which invalidates all resource annotations")),
+            Effect::Ignored,
+        )),
         Ok(amount) if amount < 0.0 => Some((Problem::malformed(value, "an amount above 0"), Effect::Refused)),
         Ok(_) => None,
     }

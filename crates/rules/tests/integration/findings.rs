@@ -159,7 +159,7 @@ fn one_object_alone_shows_these_mistakes() {
         (resiliency(json!({"retries": {"a": {"policy": "linear"}}}), json!({})), "write constant or exponential"),
         (
             resiliency(json!({"retries": {"a": {"matching": {"httpStatusCodes": "429, 500"}}}}), json!({})),
-            "\" 500\" is no status code",
+            "\" 500\" is not a status code",
         ),
         (
             resiliency(json!({"circuitBreakers": {"a": {"trip": "consecutiveFailure > 5"}}}), json!({})),
@@ -333,7 +333,7 @@ fn rarer_mistakes_of_one_object_are_found_too() {
         (configuration(json!({"tracing": {"samplingRate": "1", "otel": otel}})), "write http or grpc"),
         (access(&[policy("GET"), policy("PUT")]), "\"a\" has two policies"),
         (access(&[policy("get")]), "write \"GET\""),
-        (scope(json!({"storeName": "a", "defaultAccess": "none"})), "\"none\" is no access"),
+        (scope(json!({"storeName": "a", "defaultAccess": "none"})), "\"none\" is not a valid access"),
         (scope(json!({"storeName": "a", "allowedSecrets": ["b"], "deniedSecrets": ["c"]})), "deniedSecrets is ignored"),
         (with(configuration(json!({})), "metadata", json!({})), "the object has no name"),
         (resource("Subscription", &json!({"pubsubname": "a", "topic": "b", "routes": null})), "there is no route"),

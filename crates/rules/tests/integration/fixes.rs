@@ -21,9 +21,9 @@ write a duration such as 5s | . = 5s
 put it into a Secret, and use secretKeyRef | . | ../secretKeyRef = {name: a, key: b}
 create the Secret "valkey" with the key "password" | /- = {apiVersion: v1, kind: Secret, metadata: {name: valkey}, data: {password: YQ==}}
 write key: "password" | ./key = password
-let one of them read a Kubernetes Secret | /0/auth
+let one of the stores read a Kubernetes Secret | /0/auth
 move it to the namespace of its apps | /0/metadata/namespace = other
-keep actorStateStore in one of them | .
+keep actorStateStore in only one store | .
 give it a state store with actorStateStore: "true" | /0/spec/metadata/- = {name: actorStateStore, value: "true"}
 such as state.postgresql or state.redis | /0/spec/type = state.redis | /0/spec/metadata/0/name = redisHost
 write a schedule such as "0 3 * * *" | . = "0 3 * * *"
