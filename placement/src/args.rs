@@ -54,16 +54,16 @@ pub struct Args {
     /// Time to wait for the answer to a PING; 1s to 10s.
     #[arg(long, value_name = "DURATION", default_value = "3s")]
     pub keepalive_timeout: GoDuration,
-    /// Time that a sidecar has to install a table. After it, the other sidecars go on without it.
+    /// Timeout for a sidecar to install a new placement table. The other sidecars then continue without that sidecar.
     #[arg(long, value_name = "DURATION", default_value = "8s")]
     pub disseminate_timeout: GoDuration,
-    /// Further time in which a late sidecar keeps its actors and its stream, to finish its calls; 0s closes the stream.
+    /// Extra time after the dissemination timeout for a sidecar to finish its actor calls; 0s disconnects it at once.
     #[arg(long, value_name = "DURATION", default_value = "60s")]
     pub disseminate_drain_limit: GoDuration,
-    /// Time after a round in which changes are collected for the next one; 0s adapts to the load.
+    /// Time to batch table changes between two dissemination rounds; 0s adapts to the load.
     #[arg(long, value_name = "DURATION", default_value = "0s")]
     pub disseminate_coalesce_window: GoDuration,
-    /// Time that a host stays in the table after the replica with its stream was lost.
+    /// How long an actor host stays in the table after the replica that it was connected to is lost.
     #[arg(long, value_name = "DURATION", default_value = "30s")]
     pub disseminate_hold: GoDuration,
     /// Make sidecars from 1.18 on stop their actors when they hear nothing from their replica for 30 s. Needs mTLS.

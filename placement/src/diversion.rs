@@ -51,7 +51,8 @@ impl Diversion {
                 until = Instant::now() + RETRY_PERIOD;
                 if !self.was_seen.swap(true, Ordering::Relaxed) {
                     tracing::info!(
-                        "an upgrade has diverted the headless Service, so any new sidecar may depend on DNS"
+                        "an upgrade has diverted the headless Service to the ClusterIP Service, so any new sidecar is \
+                         assumed to depend on DNS"
                     );
                 }
             } else if !headless.is_empty() && !stable.is_empty() {
@@ -61,7 +62,7 @@ impl Diversion {
         }
         if self.was_seen() {
             sleep(DNS_CACHE).await;
-            tracing::info!("the diversion of the headless Service is over");
+            tracing::info!("the headless Service no longer points at the ClusterIP Service");
         }
         self.is_over.store(true, Ordering::Relaxed);
     }

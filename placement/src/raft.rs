@@ -192,8 +192,8 @@ impl Replica {
         match tokio::time::timeout(CLEAR_TIMEOUT, cleared).await {
             Ok(all) if all.iter().all(Result::is_ok) => tracing::info!("upstream's placement takes over"),
             _ => tracing::warn!(
-                "upstream's placement takes over, but the tables here could not be cleared: after a return to this \
-                 placement, new hosts wait until the old ones expire"
+                "upstream's placement takes over, but the tables here could not be cleared: if you switch back, new \
+                 actor hosts wait until the old entries expire"
             ),
         }
     }

@@ -116,7 +116,7 @@ async fn wait_for_caches(changed: &Mutex<Instant>, is_worth_it: impl Fn() -> boo
     sleep(runtime::PROXY_DELAY).await;
     if waits() {
         let seconds = expiry().duration_since(Instant::now()).as_secs();
-        tracing::info!(seconds, "stopping later, because DNS may still lead some sidecars to a deleted replica");
+        tracing::info!(seconds, "delaying shutdown, because DNS may still point some sidecars at a deleted replica");
         while waits() {
             sleep(LOOK_EVERY).await;
         }
