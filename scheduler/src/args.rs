@@ -50,10 +50,10 @@ pub struct Args {
     /// Accepted for compatibility: jobs need no workers.
     #[arg(long, value_name = "NUMBER", default_value_t = 2048)]
     pub workers: u32,
-    /// Answer `GET /backlog` on the port for metrics, which tells anybody how many jobs an app has.
+    /// Serve `GET /backlog` on the metrics port. It tells any client how many jobs an app has.
     #[arg(long, default_value_t = true)]
     pub serve_backlog: bool,
-    /// Tell each sidecar of one replica instead of all. That saves memory, but its jobs wait longer if that one fails.
+    /// Connect each sidecar to one replica instead of all. Saves memory, but jobs wait longer if the replica fails.
     #[arg(long)]
     pub one_replica_per_sidecar: bool,
     #[command(flatten)]
@@ -84,25 +84,25 @@ pub struct StoreArgs {
     /// Folder of the store.
     #[arg(long, value_name = "FOLDER", default_value = "./data")]
     pub etcd_data_dir: PathBuf,
-    /// Bytes that all jobs may take, as a Kubernetes quantity.
+    /// Maximum total size of all jobs, as a Kubernetes quantity.
     #[arg(long, value_name = "QUANTITY", default_value = "9.2E")]
     pub etcd_space_quota: String,
-    /// Bytes that the jobs of one app, or the reminders of one actor type, may take, as a Kubernetes quantity.
+    /// Maximum total size of one app's jobs, or of one actor type's reminders, as a Kubernetes quantity.
     #[arg(long, value_name = "QUANTITY", default_value = "9.2E")]
     pub app_space_quota: String,
-    /// Bytes that the jobs of one namespace may take, as a Kubernetes quantity.
+    /// Maximum total size of one namespace's jobs, as a Kubernetes quantity.
     #[arg(long, value_name = "QUANTITY", default_value = "9.2E")]
     pub namespace_space_quota: String,
-    /// Set a damaged store aside, and get the jobs from the other replicas.
+    /// Replace a damaged store automatically with a copy from the other replicas.
     #[arg(long, default_value_t = true)]
     pub auto_repair: bool,
-    /// Raise the format of the store as soon as all replicas can read the newest. Earlier releases then cannot.
+    /// Upgrade the store to the newest file format once all replicas support it. Earlier releases then cannot read it.
     #[arg(long)]
     pub raise_format: bool,
-    /// Bytes that data and metadata of one job may take, as a Kubernetes quantity from 4Mi to 1Gi.
+    /// Maximum size of one job's data and metadata, as a Kubernetes quantity from 4Mi to 1Gi.
     #[arg(long, value_name = "QUANTITY", default_value = "128Mi")]
     pub max_job_size: String,
-    /// Writes after which a snapshot replaces them at the latest.
+    /// Maximum number of Raft log entries between two snapshots.
     #[arg(long, value_name = "NUMBER", default_value_t = 100_000)]
     pub etcd_snapshot_count: u64,
     /// Port of the endpoint for `dapr scheduler`.
@@ -162,16 +162,16 @@ pub struct PlacementArgs {
     /// Place actors while no placement service runs.
     #[arg(long)]
     pub placement_enabled: bool,
-    /// Time that a sidecar has to install a table. After it, the other sidecars go on without it.
+    /// Timeout for a sidecar to install a new placement table. The other sidecars then continue without that sidecar.
     #[arg(long, value_name = "DURATION", default_value = "8s")]
     pub placement_disseminate_timeout: GoDuration,
-    /// Time after a round in which changes are collected for the next one; 0s adapts to the load.
+    /// Time to batch table changes between two dissemination rounds; 0s adapts to the load.
     #[arg(long, value_name = "DURATION", default_value = "0s")]
     pub placement_disseminate_coalesce_window: GoDuration,
-    /// Time that a host stays in the table after the replica with its stream was lost.
+    /// How long an actor host stays in the table after the replica that it was connected to is lost.
     #[arg(long, value_name = "DURATION", default_value = "30s")]
     pub placement_disseminate_hold: GoDuration,
-    /// Further time in which a late sidecar keeps its actors and its stream, to finish its calls; 0s closes the stream.
+    /// Extra time after the dissemination timeout for a sidecar to finish its actor calls; 0s disconnects it at once.
     #[arg(long, value_name = "DURATION", default_value = "60s")]
     pub placement_disseminate_drain_limit: GoDuration,
     /// On --placement-port, make sidecars from 1.18 on stop their actors when they hear nothing for 30 s. Needs mTLS.
@@ -180,8 +180,8 @@ pub struct PlacementArgs {
     /// TCP port on which the protocol of the placement service is served too, for sidecars before 1.19.
     #[arg(long, value_name = "PORT")]
     pub placement_port: Option<u16>,
-    /// Address that leads to --port of any replica, such as a Service. Sidecars then spread over the replicas, and keep
-    /// their actors when another replica restarts. By default all use the replica with the smallest address.
+    /// Address that routes to --port of any replica, such as a Service. Sidecars then spread over the replicas, and
+    /// keep their actors when another replica restarts. By default all use the replica with the smallest address.
     #[arg(long, value_name = "HOST:PORT", value_parser = raft::peer_address)]
     pub placement_leader_address: Option<String>,
 }

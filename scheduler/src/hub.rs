@@ -250,7 +250,10 @@ impl Hub {
             self.report(event);
         }
         for stream in self.tracker.overloaded() {
-            tracing::info!(?stream, "not waiting for results any more: too many replaced or deleted jobs have none");
+            tracing::info!(
+                ?stream,
+                "too many deliveries of replaced or deleted jobs are unanswered: no longer waiting for their results"
+            );
             let (ids, events) = self.tracker.give_up(stream);
             self.streams.give_up(stream, &ids);
             for event in events {

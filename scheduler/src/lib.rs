@@ -145,7 +145,7 @@ pub async fn run(config: Config) -> Result<(), BoxError> {
     };
     // A stand-in has not used the store, so what the process before it knew still holds.
     let synced = if origin == Origin::StandIn { synced_before } else { node.synced() };
-    Err(format!("cannot start again, although {restart}: {}", restart.exec(synced)).into())
+    Err(format!("cannot restart the process ({restart}): {}", restart.exec(synced)).into())
 }
 
 /// Returns the reason to restart the process in place, if a task has ended because of the store. Otherwise `None`.

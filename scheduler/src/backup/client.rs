@@ -33,7 +33,7 @@ const PING: Duration = Duration::from_secs(10);
 #[derive(clap::Args, Clone, Debug)]
 #[command(next_help_heading = "Connection")]
 pub struct Connection {
-    /// Any replica: its port for `dapr scheduler`, or its port for other replicas.
+    /// Address of any replica, with its --etcd-client-port or its Raft port.
     #[arg(long, value_name = "HOST:PORT", default_value = "localhost:2379")]
     address: String,
     /// Those of the scheduler, whose port for other replicas may require its certificate.
@@ -105,7 +105,8 @@ fn explained(status: &Status) -> BoxError {
     match std::error::Error::source(status) {
         Some(cause) => format!("the connection has failed: {}", runtime::error_chain(cause)).into(),
         None if status.code() == Code::Unimplemented => {
-            "this replica or its leader has no backups: it is of an earlier release, or upstream's scheduler".into()
+            "this replica or its leader does not support backups: it runs an earlier release, or upstream's scheduler"
+                .into()
         }
         None => status.message().into(),
     }

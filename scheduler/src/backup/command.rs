@@ -37,7 +37,7 @@ pub struct Backup {
     /// A new file, a folder for a file with the date in its name, or - for standard output.
     #[arg(default_value = STANDARD)]
     path: PathBuf,
-    /// Afterwards remove all dated backups in the folder but this many of the newest.
+    /// Number of dated backups to keep in the folder. Older ones are deleted after this backup.
     #[arg(long, value_name = "NUMBER")]
     keep: Option<NonZeroUsize>,
     /// Read the file jobs.redb of a replica that does not run, or one that was set aside, instead of asking a scheduler.

@@ -28,7 +28,7 @@ pub fn save(store: &Path, output: impl Write) -> Result<u64, BoxError> {
     let opened = Store::open_to_read(store)?;
     opened.admit(ReplicatedState::NEWEST_FORMAT)?;
     let links = links_to_folder(store)
-        .map_err(|error| format!("cannot fill a temporary folder with links; TMPDIR can name another: {error}"))?;
+        .map_err(|error| format!("cannot create symlinks in a temporary folder; set TMPDIR to use another: {error}"))?;
     let linked = links.path().join(STORE_FILE);
     let jobs = write(store, &opened, &linked, output)
         .map_err(|error| runtime::error_chain(&*error).replace(&*linked.to_string_lossy(), &store.to_string_lossy()))?;
@@ -48,7 +48,9 @@ fn write(store: &Path, opened: &Store, linked: &Path, output: impl Write) -> Res
     let volume: Arc<dyn Volume> = Arc::new(Folder::open(linked)?);
     let state = Machine::<ReplicatedState>::read_stopped(opened.clone(), volume)?;
     if !state.is_complete() {
-        return Err(format!("{} has not got the jobs of its cluster: use another replica's", store.display()).into());
+        return Err(
+            format!("{} has not received its cluster's jobs: use another replica's store", store.display()).into()
+        );
     }
     Ok(file::write(state.jobs(), output)?)
 }

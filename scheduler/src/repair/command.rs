@@ -29,7 +29,7 @@ pub struct Repair {
     /// Start the new cluster although another replica has a better store, or leads a second cluster.
     #[arg(long, requires = "new_cluster")]
     accept_loss: bool,
-    /// The replica's port for `dapr scheduler`.
+    /// Address of the replica, with its --etcd-client-port.
     #[arg(long, value_name = "HOST:PORT", default_value = "localhost:2379")]
     address: String,
 }
@@ -61,9 +61,11 @@ impl Repair {
                     return Err(reason.into());
                 }
                 Err(status) if status.code() == Code::Unimplemented => {
-                    return Err(
-                        format!("{} has no repair: it is another port, or an earlier release", self.address).into()
-                    );
+                    return Err(format!(
+                        "{} does not support repair: the port is wrong, or it runs an earlier release",
+                        self.address
+                    )
+                    .into());
                 }
                 Err(status) if Instant::now() > limit => {
                     return Err(format!("no scheduler answers at {}: {}", self.address, status.message()).into());

@@ -65,7 +65,7 @@ pub fn has_damaged_copy(store: &Path) -> bool {
 pub fn remove_damaged_copy(store: &Path) {
     let copy = damaged_copy(store);
     if remove(&copy).is_ok() {
-        tracing::warn!(file = %copy.display(), "the damaged store that was set aside is removed: space is short");
+        tracing::warn!(file = %copy.display(), "deleted the copy of the damaged store to free space");
     }
 }
 
@@ -113,7 +113,7 @@ fn set_aside(store: &Path) -> io::Result<()> {
     let times: Vec<_> = times.collect();
     let text = times[times.len().saturating_sub(MAX_REPAIRS)..].join("\n");
     if let Err(error) = fs::write(store.with_added_extension(REPAIRS), text) {
-        tracing::warn!(%error, "the time of this repair cannot be noted");
+        tracing::warn!(%error, "cannot record the time of this repair");
     }
     Ok(())
 }

@@ -21,7 +21,7 @@ pub enum Restart {
     /// Like `Replace`, but the old store is kept for good, because it may have jobs that the leader lacks.
     #[error("the store is set aside and kept")]
     Rejoin,
-    #[error("this store becomes that of a new cluster")]
+    #[error("a new cluster is started from this store")]
     Force,
     /// `scheduler repair` has closed the store because of this fault, so it stays closed.
     #[error("the store is closed: {0}")]

@@ -29,7 +29,7 @@ impl Repairs for RepairService {
         let (reply, answer) = oneshot::channel();
         // If the task has ended, `reply` is dropped with the message, and the wait below fails.
         drop(self.0.send(Call { request: request.into_inner(), reply }).await);
-        let step = answer.await.map_err(|_| Status::unavailable("the replica starts again"))?;
+        let step = answer.await.map_err(|_| Status::unavailable("the replica is restarting"))?;
         step.map(Response::new).map_err(Status::failed_precondition)
     }
 }

@@ -131,7 +131,11 @@ impl RepairTask {
             StoreHealth::Sound | StoreHealth::Torn => {}
             StoreHealth::Full => tracing::error!("the volume is full: this replica waits for space"),
             StoreHealth::Unavailable => {
-                tracing::error!(error = what, advice = REMOUNT, "the disk reports errors: this replica waits for it");
+                tracing::error!(
+                    error = what,
+                    advice = REMOUNT,
+                    "the disk reports errors: this replica waits until they stop"
+                );
             }
             StoreHealth::Damaged | StoreHealth::LostEntries => tracing::error!(damage = what, "the store is damaged"),
             StoreHealth::Replaced => {
@@ -198,11 +202,11 @@ impl RepairTask {
         let obstacle = if self.replica.node.is_alone() {
             "there is no other replica: `scheduler repair` saves what is readable"
         } else if health == StoreHealth::Replaced {
-            "it may have jobs that the others lack: `scheduler repair` keeps it, and makes this replica rejoin"
+            "the store may have jobs that the others lack: `scheduler repair` keeps it, and makes this replica rejoin"
         } else if !self.is_automatic {
             "--auto-repair is off: run `scheduler repair`"
         } else if !files::may_repair_unasked(self.limits.store()) {
-            "it was repaired three times within an hour: replace its disk, or run `scheduler repair`"
+            "the store was repaired three times within an hour: replace the disk, or run `scheduler repair`"
         } else {
             return self.retire(memory).await.map_err(|error| error.to_string());
         };

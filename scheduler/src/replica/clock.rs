@@ -119,10 +119,12 @@ impl Clock {
 fn tell(news: ClockNews) {
     let text = |ahead: SignedDuration| format!("{:#}", SignedDuration::from_secs(ahead.as_secs()));
     match news {
-        ClockNews::Jumped(by) => tracing::warn!(by = text(by), "the clock has jumped: jobs keep the time from before"),
-        ClockNews::Accepted(by) => tracing::warn!(by = text(by), "the clock has been set: jobs follow it from now on"),
+        ClockNews::Jumped(by) => tracing::warn!(by = text(by), "the clock has jumped: scheduling ignores the jump"),
+        ClockNews::Accepted(by) => {
+            tracing::warn!(by = text(by), "the clock's jump is accepted: scheduling uses the new time");
+        }
         ClockNews::Outvoted(by) => {
-            tracing::warn!(ahead = text(by), "the clock differs from those of the other replicas: jobs follow theirs");
+            tracing::warn!(ahead = text(by), "the clock differs from the other replicas': scheduling uses their time");
         }
         ClockNews::Returned => tracing::info!("the clock is right again"),
     }

@@ -49,7 +49,7 @@ pub async fn run(replica: Replica, jobs: JobStore, stop: CancellationToken) -> R
             } else if let Some(from) = replica.clock.take_setback() {
                 match rewind(&jobs).await {
                     Ok(0) => {}
-                    Ok(jobs) => tracing::warn!(jobs, %from, "the time has gone back: jobs are planned again"),
+                    Ok(jobs) => tracing::warn!(jobs, %from, "the clock was set back: due times of jobs are recomputed"),
                     // Put the setback back, so that the next round tries again if this replica leads.
                     Err(_) => replica.clock.has_shown(from),
                 }

@@ -80,7 +80,10 @@ pub async fn wait_for_turn(node: &Node, remaining: usize, limit: Duration) {
         sleep(RETRY).await;
     }
     if !is_surplus(name, remaining) && timeout_at(began + limit, node.until_majority(remaining)).await.is_err() {
-        tracing::warn!(remaining, "stopping before the other replicas have left, although their votes are needed");
+        tracing::warn!(
+            remaining,
+            "stopping before the scale-down has finished: the remaining replicas are not yet a quorum"
+        );
     }
 }
 

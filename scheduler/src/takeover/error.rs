@@ -22,7 +22,7 @@ pub enum Error {
     MissingEntries(u64),
     #[error(
         "the jobs of upstream's scheduler take {size} bytes, and there is room for {max}: give the scheduler more \
-         memory or a larger volume, or go back to upstream's, and delete some of them first"
+         memory or a larger volume, or roll back to upstream's scheduler and delete some jobs first"
     )]
     NoRoom { size: usize, max: usize },
     #[error("the job {0:?} is too large for a replica of an earlier release: finish the upgrade")]

@@ -39,7 +39,10 @@ pub fn set_aside_if_outdated(store: &Path, folder: &Path) -> io::Result<()> {
         if folder_of(store).try_exists()? {
             fs::rename(folder_of(store), folder_of(&former))?;
         }
-        tracing::warn!(file = %former.display(), "upstream's scheduler has run since: setting the jobs of this replica aside");
+        tracing::warn!(
+            file = %former.display(),
+            "upstream's scheduler has run since this store was created: setting the outdated store aside"
+        );
     }
     if let Some(data) = store.parent() {
         fs::create_dir_all(data)?;

@@ -161,7 +161,8 @@ async fn newest(
             Ok(Some(Err(status))) => failure = Some(status),
             Ok(None) => break,
             Err(_elapsed) => {
-                failure = Some(Status::deadline_exceeded("a replica does not read its folder in time"));
+                failure =
+                    Some(Status::deadline_exceeded("timed out waiting for a replica to read upstream's data folder"));
                 break;
             }
         }
@@ -177,7 +178,7 @@ async fn newest(
 async fn read_end(mut parts: Parts) -> Result<Option<Content>, Status> {
     match parts.try_next().await? {
         Some(FromUpstream { part: Some(Part::End(end)) }) => Ok(Some(Content { end, jobs: parts })),
-        Some(_) => Err(Status::internal("a replica does not say where its log ends")),
+        Some(_) => Err(Status::internal("a replica did not report the last entry of upstream's etcd log")),
         None => Ok(None),
     }
 }

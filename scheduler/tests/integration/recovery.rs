@@ -105,7 +105,7 @@ async fn a_majority_that_returns_after_a_new_cluster_stops_and_keeps_its_stores_
     for replica in &replicas[1..] {
         replica.until_answer(PROBE, 503).await;
         replica.until_metrics(&[r#"dapr_scheduler_store_health{state="replaced"} 1"#]).await;
-        replica.until_logged("it may have jobs that the others lack").await;
+        replica.until_logged("the store may have jobs that the others lack").await;
     }
     replicas[2].process.kill();
     flip_row(&replicas[2], 8);

@@ -15,7 +15,7 @@ const ELECTION: Duration = Duration::from_secs(6);
 /// The advice for a disk that reports errors. After a failed write, ext4 and XFS refuse all others until they are
 /// mounted again, which the restart of a container does not do.
 pub const REMOUNT: &str =
-    "if they last, delete this pod but keep its volume claim, so that the volume is mounted again";
+    "if the errors persist, delete this pod but keep its volume claim, so that the volume is mounted again";
 
 /// What the replica that runs the command knows.
 pub struct Situation<'a> {
@@ -76,7 +76,9 @@ impl Situation<'_> {
                 Role::Leads if self.new_cluster => Step::Close,
                 _ => Step::Hindered(format!("the stores of all voters are damaged: {}", start_on(leader))),
             },
-            (health, None, _) if !health.needs_repair() => Step::Wait("this replica gets the jobs".into()),
+            (health, None, _) if !health.needs_repair() => {
+                Step::Wait("this replica is receiving the jobs from the leader".into())
+            }
             (_, _, Some(leader)) if self.new_cluster && me.health == StoreHealth::Replaced => Step::Refuse(format!(
                 "{} leads: rejoin without `--new-cluster`, and then restore the jobs of this store",
                 leader.name
@@ -91,8 +93,8 @@ impl Situation<'_> {
         match other.cluster {
             Some(cluster) if self.new_cluster && self.accept_loss => Step::Displace(cluster),
             _ => Step::Hindered(format!(
-                "{} leads a second cluster: on a replica of the one to keep, run `scheduler repair --new-cluster \
-                 --accept-loss`",
+                "{} leads a second cluster: on a replica of the cluster that you want to keep, run `scheduler repair \
+                 --new-cluster --accept-loss`",
                 other.name
             )),
         }
@@ -110,7 +112,7 @@ impl Situation<'_> {
             let remedy =
                 if *health == StoreHealth::Full { "enlarge it" } else { "delete that pod but keep its volume claim" };
             return Step::Hindered(format!(
-                "no replica leads, and the volume of {name} is {}: {remedy}. As a last resort, give it up with \
+                "no replica leads, and the volume of {name} is {}: {remedy}. As a last resort, abandon its jobs with \
                  `--new-cluster --accept-loss`",
                 health.name()
             ));
@@ -118,21 +120,21 @@ impl Situation<'_> {
         // Terms and lengths do not show which of two histories has the newer jobs.
         if let Some(Report { name, .. }) = self.reports.iter().find(|it| it.has_other_history) {
             return Step::Refuse(format!(
-                "no replica leads, and {name} has another history, as after a restore of volumes. Bring back any \
-                 replica that does not answer. If you cannot, run `scheduler repair --new-cluster --accept-loss` on \
-                 {}, and then restore the jobs of the store that {name} keeps",
+                "no replica leads, and the Raft log of {name} has diverged, as after a restore of volumes. Bring back \
+                 any replica that does not answer. If you cannot, run `scheduler repair --new-cluster --accept-loss` \
+                 on {}, and then restore the jobs of the store that {name} keeps",
                 me.name
             ));
         }
         if let Some(unread) = self.reports.iter().find(|it| it.role == Role::Closed && it.holdings.is_none()) {
-            return Step::Wait(format!("{} reads its store", unread.name));
+            return Step::Wait(format!("{} is still reading its store", unread.name));
         }
         if let Some(Report { name, .. }) =
             self.reports.iter().find(|it| it.role != Role::Silent && it.holdings.is_none())
         {
             return Step::Refuse(format!(
-                "no replica leads, and {name} runs an earlier release, so its store cannot be compared: upgrade it, or \
-                 give it up with `--new-cluster --accept-loss`"
+                "no replica leads, and {name} runs an earlier release, so its store cannot be compared: upgrade it, \
+                 or abandon its jobs with `--new-cluster --accept-loss`"
             ));
         }
         let has_silent = self.reports.iter().any(|it| it.role == Role::Silent);
@@ -146,8 +148,10 @@ impl Situation<'_> {
         let reason = match (self.new_cluster, has_silent) {
             (true, _) if best == me => return bootstrap(me),
             (true, _) if is_empty => "this replica has no jobs:",
-            (true, _) => "another store is better. Add `--accept-loss` to go on with this one, or",
-            (false, true) => "no replica leads. Bring back those that do not answer. If you cannot,",
+            (true, _) => {
+                "another replica's store would lose fewer jobs. Add `--accept-loss` to use this one anyway, or"
+            }
+            (false, true) => "no replica leads. Bring back the replicas that do not answer. If you cannot,",
             (false, false) => "no replica leads:",
         };
         Step::Refuse(format!("{reason} {}", start_on(best)))

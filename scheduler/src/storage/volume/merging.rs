@@ -56,7 +56,7 @@ impl Tree {
         };
         while next() {
             if let Err(error) = self.merge(false).map_err(|error| self.failure(error)) {
-                tracing::warn!(%error, "files of the jobs cannot be merged, and take more space");
+                tracing::warn!(%error, "job files cannot be compacted, so they use more space");
             }
         }
     }

@@ -162,7 +162,7 @@ impl RowTable for Version {
         let (tree, is_snapshot, began) = (self.tree.clone(), from.is_empty(), self.tree.visible.get());
         Box::new(self.files().range(shortened(from)..shortened(until)).map(move |row| {
             if is_snapshot && tree.place.folder.0.is_full.load(Ordering::Relaxed) && tree.visible.get() > began {
-                return Err(DiskError("the volume is full, and a snapshot keeps merged files on it".into()));
+                return Err(DiskError("snapshot aborted: it pins obsolete files on a full volume".into()));
             }
             let row = row.map_err(|error| tree.failure(error))?;
             Ok((Bytes::from(&*row.key.user_key), Bytes::from(&*row.value)))
@@ -252,7 +252,7 @@ impl Folder {
             return Err(io::Error::other("another scheduler uses it"));
         }
         let current = match fs::read_to_string(path.join(CURRENT)) {
-            Ok(text) => Some(text.trim().parse().map_err(|_| damaged("its file `current` is no number"))?),
+            Ok(text) => Some(text.trim().parse().map_err(|_| damaged("its file `current` does not contain a number"))?),
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
             Err(error) => return Err(error),
         };
