@@ -60,8 +60,8 @@ pub struct Args {
 #[derive(Debug, Clone, clap::Args)]
 #[command(next_help_heading = "Root rotation")]
 pub struct RotationArgs {
-    /// How long before its end a CA that sentry created is replaced, at most a third of its lifetime; 0s never replaces
-    /// it.
+    /// How long before expiry sentry replaces a CA that it created, at most a third of the CA's lifetime; 0s means
+    /// never.
     #[arg(long, default_value = "2160h")]
     pub root_rotation_before: GoDuration,
     /// Time for a new root to reach every replica, the injector and the control plane.
@@ -72,10 +72,10 @@ pub struct RotationArgs {
 #[derive(Debug, Clone, clap::Args)]
 #[command(next_help_heading = "External issuer")]
 pub struct ExternalArgs {
-    /// PEM of the roots below which an external authority may sign the issuer.
+    /// PEM of the root certificates to which an issuer from the external authority must chain.
     #[arg(long, default_value = "")]
     pub external_trust_anchors: String,
-    /// Lifetime of an issuer from the external authority, which is renewed after a third of it.
+    /// Lifetime of an issuer from the external authority. Sentry renews it after a third of that time.
     #[arg(long, default_value = "2160h")]
     pub external_issuer_lifetime: String,
     /// Move to another root even if that cuts off running sidecars.
@@ -92,10 +92,10 @@ pub struct CertManagerArgs {
     /// Name of the issuer of cert-manager that signs sentry's issuer; empty means none.
     #[arg(long = "cert-manager-issuer-name", default_value = "")]
     pub name: String,
-    /// Its kind, such as Issuer or ClusterIssuer.
+    /// Kind of the cert-manager issuer, such as Issuer or ClusterIssuer.
     #[arg(long = "cert-manager-issuer-kind", default_value = "Issuer")]
     pub kind: String,
-    /// Its API group.
+    /// API group of the cert-manager issuer.
     #[arg(long = "cert-manager-issuer-group", default_value = "cert-manager.io")]
     pub group: String,
 }
@@ -105,7 +105,7 @@ pub struct OpenBaoArgs {
     /// URL of the OpenBao or Vault that signs the issuer; empty means none.
     #[arg(long = "openbao-address", default_value = "")]
     pub address: String,
-    /// PEM of the authorities of OpenBao's TLS certificate; empty means the system's.
+    /// PEM of the CAs that verify OpenBao's TLS certificate; empty means the system's.
     #[arg(long = "openbao-ca", default_value = "")]
     pub ca: String,
     /// Namespace in OpenBao.
@@ -114,7 +114,7 @@ pub struct OpenBaoArgs {
     /// Mount of OpenBao's auth method for Kubernetes.
     #[arg(long = "openbao-auth-mount", default_value = "kubernetes")]
     pub auth_mount: String,
-    /// Role of that auth method.
+    /// OpenBao role with which sentry logs in.
     #[arg(long = "openbao-role", default_value = "dapr-sentry")]
     pub role: String,
     /// File with the token of the service account with which sentry logs in.

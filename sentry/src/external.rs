@@ -156,7 +156,8 @@ impl ExternalIssuer {
         let requested = PrivateKey::from_pem(&read.snapshot.rotation.requested_key).ok().filter(|_| !is_commanded);
         // Every authority accepts P-256, and every release of upstream's sentry loads it.
         let key = requested.map_or_else(|| crypto::new_key(KeyType::P256), Ok);
-        let Ok(key) = key.inspect_err(|error| tracing::error!(%error, "no key for a new issuer")) else {
+        let Ok(key) = key.inspect_err(|error| tracing::error!(%error, "cannot generate a key for the new issuer"))
+        else {
             return Ok(());
         };
         let mut claim = read.snapshot;
@@ -199,7 +200,7 @@ impl ExternalIssuer {
                 return Ok(Obtained::Later { secs: by_secs });
             }
             Answer::TooFresh { by_secs, .. } => {
-                return Err(Failure::unusable(format!("it is not valid for another {by_secs}s")));
+                return Err(Failure::unusable(format!("the certificate becomes valid only in {by_secs}s")));
             }
         };
         Ok(Obtained::Bundle(Box::new(self.accept(&chain, key, clock.now())?)))
@@ -236,7 +237,7 @@ impl ExternalIssuer {
             Ok(Obtained::Later { secs }) => {
                 let mut next = snapshot.clone();
                 IssuerRecord::of(&snapshot).waiting(now + secs).put(&mut next);
-                tracing::info!(seconds = secs, "new issuer is signed, waiting until it is valid by every clock");
+                tracing::info!(seconds = secs, "new issuer is signed, waiting until it is valid despite clock skew");
                 return self.store.write(&next, revision).await;
             }
             Err(failure) => Err(failure.clone()),

@@ -136,13 +136,13 @@ fn with_short_head(request: Request<RequestBody>) -> Request<RequestBody> {
 enum TurnedAway {
     #[error("request has {found} bytes, allowed are {MESSAGE_LIMIT}")]
     TooLarge { found: usize },
-    #[error("request is longer than it says")]
+    #[error("request is longer than its declared length")]
     TooLong,
     #[error("request did not arrive within {} ms", CALL_TIMEOUT.as_millis())]
     TooSlow,
     #[error("request broke off")]
     BrokenOff,
-    #[error("too many requests under way, try again")]
+    #[error("too many requests in flight, try again")]
     Overload,
 }
 

@@ -28,7 +28,7 @@ pub enum SignError {
     #[error(transparent)]
     Audiences(#[from] AudienceError),
     /// Too many signatures were in flight, and this request's could not start before the deadline.
-    #[error("too many signatures under way, try again")]
+    #[error("too many signing requests in flight, try again")]
     Overload,
     #[error("signing panicked")]
     Panicked,

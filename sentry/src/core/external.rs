@@ -65,7 +65,7 @@ fn needs_announced(snapshot: &Snapshot, policy: &Policy, now: i64) -> Result<boo
     match moves::waiting(snapshot).filter(|announced| policy.roots.sign(announced)) {
         Some(_) if is_asked(snapshot) || moves::announced_renewal(snapshot).is_none_or(|it| it.due <= now) => Ok(true),
         Some(_) if !policy.allows_outage => {
-            Err(Failure::unbridgeable("so it waits until every pod has been restarted, and has that root"))
+            Err(Failure::unbridgeable("so the move waits until every pod has been restarted and trusts that root"))
         }
         Some(_) | None => Ok(false),
     }

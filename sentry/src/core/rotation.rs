@@ -100,7 +100,7 @@ fn plan_start(view: View<'_>) -> Plan {
             (refuse(view, "the root is that of an external authority; the command renew replaces the issuer"), None)
         }
         Some("start") if has_room => (Step::Begin(Trigger::Command), None),
-        Some("start") => (refuse(view, "a path length leaves no room below the issuer"), None),
+        Some("start") => (refuse(view, "the CA's path length constraint does not allow a rotation"), None),
         Some("cancel") => (refuse(view, "no rotation is in progress"), None),
         Some("retire") => (retire_former_roots(view), None),
         Some(_) => (refuse(view, "allowed are start, cancel and retire"), None),

@@ -24,7 +24,7 @@ pub enum ExternalError {
     Address,
     #[error("--external-trust-anchors must be the PEM of the external root: {0}")]
     Anchors(String),
-    #[error("--external-trust-anchors is set, but no authority is named")]
+    #[error("--external-trust-anchors is set, but neither --openbao-address nor --cert-manager-issuer-name is")]
     NoAuthority,
     #[error("--openbao-address and --cert-manager-issuer-name are both set, allowed is one of them")]
     TwoAuthorities,

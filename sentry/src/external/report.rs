@@ -43,13 +43,15 @@ pub fn success(events: &Events, stored: Stored, snapshot: &Snapshot) {
         Stored::WaitingMove { why } => {
             let note = format!(
                 "the external root is published beside the old one. Pods with only the old root would refuse its \
-                 certificates ({why}), so its issuer signs when they have been restarted"
+                 certificates ({why}), so the new issuer signs only after those pods have been restarted"
             );
             (Severity::Warning, "RootRotationAnnounced", note)
         }
-        Stored::AnnouncedIssuer => {
-            (Severity::Normal, "IssuerRenewed", "the issuer that waits for the restart of all pods was renewed".into())
-        }
+        Stored::AnnouncedIssuer => (
+            Severity::Normal,
+            "IssuerRenewed",
+            "the new root's issuer was renewed; it signs only after all pods have been restarted".into(),
+        ),
         Stored::Return => {
             let note = "the move is undone: an issuer below the former root signs again, and no pod needs a restart";
             (Severity::Normal, "RootRotationReturned", note.into())
@@ -67,7 +69,7 @@ pub fn failure(events: &Events, failure: &Failure, snapshot: &Snapshot, now: i64
     let lasts = match snapshot.lineage().map(|lineage| lineage.end()) {
         Some(end) if end < now => format!("The stored issuer expired on {}", date(end)),
         Some(end) => format!("The stored issuer signs until {}", date(end)),
-        None => "Sentry cannot start without one".into(),
+        None => "Sentry cannot start without an issuer".into(),
     };
     let note = format!("no new issuer: {failure}. {lasts}");
     tracing::warn!(reason = failure.cause.reason(), note, "no issuer from the external authority");

@@ -40,13 +40,14 @@ impl Reporter<'_> {
                     "its issuer's path length does not allow a rotation: store a new CA, then restart every sidecar"
                 }
                 Blocked::UserCa => {
-                    "it is yours, or in Helm values: store a new one, or use the command start (ca-rotation) to let sentry create one"
+                    "you provided it, or it is in the Helm values: store a new CA, or let sentry create one with the \
+                     command start (the Secret's annotation dapr.io/ca-rotation, or the file ca-rotation)"
                 }
             };
-            format!("the CA ends soon and is not replaced, because {why}")
+            format!("the CA expires soon and is not replaced, because {why}")
         } else if let (Some(at), Some(root)) = (plan.breaks_at, plan.root) {
             format!(
-                "{} will lose their connections on {}, when the old root ends. Before that, run `{RESTART}`",
+                "{} will lose their connections on {}, when the old root expires. Before that, run `{RESTART}`",
                 self.describe(plan.old_anchor_pods, root),
                 date(at)
             )
@@ -79,7 +80,7 @@ impl Reporter<'_> {
         let event = match change {
             Change::Announced(Trigger::Move) => (Severity::Warning, "RootRotationAnnounced", LEAVING.into()),
             Change::Announced(trigger) => {
-                let why = if trigger == Trigger::Expiry { "because the CA ends soon" } else { "on command" };
+                let why = if trigger == Trigger::Expiry { "because the CA expires soon" } else { "on command" };
                 let note = format!("a new root was created {why}: old and new root are published");
                 (Severity::Normal, "RootRotationAnnounced", note)
             }
@@ -110,12 +111,13 @@ impl Reporter<'_> {
                 (Severity::Normal, "RootRotationCancelled", "the new root was removed on command".into())
             }
             Change::TakenBack => {
-                (Severity::Normal, "RootRotationCancelled", "the values do not name the new root any more".into())
+                (Severity::Normal, "RootRotationCancelled", "the new root is no longer configured".into())
             }
             Change::GivesWayAt(at) => (Severity::Warning, "RootRotationNeedsAction", gives_way(at)),
             Change::Resumed => (Severity::Normal, "RootRotationResumed", "the issuer is renewed again".into()),
             Change::GaveWay => {
-                let note = "the next move cannot wait any longer: pods that trust only the old root must be restarted";
+                let note = "the rotation was cut short for the move to another root: pods that trust only the old \
+                            root must be restarted";
                 (Severity::Warning, "RootRotationForced", note.into())
             }
             Change::Abandoned => {
@@ -133,7 +135,7 @@ impl Reporter<'_> {
         let text = "the new issuer signs certificates, which all running pods trust";
         match root.map(|root| (count_cached_pods(self.pods, root), root)) {
             None | Some((PodCount::Known(0), _)) => text.into(),
-            Some((pods, root)) => format!("{text}: restart {} before the old root ends", self.describe(pods, root)),
+            Some((pods, root)) => format!("{text}: restart {} before the old root expires", self.describe(pods, root)),
         }
     }
 }
@@ -141,8 +143,9 @@ impl Reporter<'_> {
 /// The warning that nobody renews the issuer, so that the rotation will be cut short at the time `at`.
 fn gives_way(at: i64) -> String {
     format!(
-        "the values do not name the authority of the present issuer, so nobody renews it. The next move begins on {} at \
-         the latest, and cuts off the pods that trust only the old root. Before that, restore the values or run `{RESTART}`",
+        "the current issuer is not renewed, because its authority is no longer configured. The move to the next root \
+         begins on {} at the latest, and cuts off the pods that trust only the old root. Before that, restore the \
+         values or run `{RESTART}`",
         date(at)
     )
 }
@@ -156,8 +159,8 @@ fn kept(signing: Option<&str>) -> (Severity, &'static str, String) {
     };
     let note = format!(
         "the rotation has ended, but the old root stays trusted, because Configuration {name} enables \
-         WorkflowHistorySigning. The command retire (ca-rotation) removes it; workflows that were signed under it then \
-         fail as tampered"
+         WorkflowHistorySigning. The command retire (the Secret's annotation dapr.io/ca-rotation, or the file \
+         ca-rotation) removes the root; workflows that were signed under it then fail as tampered"
     );
     (Severity::Warning, "RootRotationKeptRoot", note)
 }
@@ -165,8 +168,8 @@ fn kept(signing: Option<&str>) -> (Severity, &'static str, String) {
 /// Warns, after the command `retire`, that running sidecars trust the retired root until they restart.
 pub(super) fn still_trusted(events: &Events) {
     let note = format!(
-        "running sidecars trust the retired root until they restart, and new pods refuse those whose certificates are \
-         from its issuer. `{RESTART}` lists and restarts them. Workflows that were signed under that root then fail as \
+        "running sidecars trust the retired root until they restart, and new pods refuse sidecars whose certificates \
+         chain to it. `{RESTART}` lists and restarts them. Workflows that were signed under that root then fail as \
          tampered"
     );
     tell(events, (Severity::Warning, "RetiredRootStillTrusted", note));

@@ -82,7 +82,7 @@ async fn a_wrong_answer_leaves_the_stored_issuer() {
         (Answer::Text(String::from_utf8(first.chain.clone()).unwrap()), "has the key of the request"),
         (Answer::Signed(|it| it.is_ca = IsCa::ExplicitNoCa), "lacks CA:TRUE"),
         (Answer::Signed(|it| it.not_before = it.not_after), "not yet valid"),
-        (Answer::Signed(|it| it.not_after = at(it.not_before.unix_timestamp() + 3700)), "its chain ends in"),
+        (Answer::Signed(|it| it.not_after = at(it.not_before.unix_timestamp() + 3700)), "its chain expires in"),
         (Answer::Signed(|it| permit_only(it, "dapr-system.svc")), "must permit the DNS name dapr-scheduler-server-0."),
     ] {
         *pki.answer.lock() = answer;
@@ -326,7 +326,7 @@ fn wrong_flags_are_refused_by_name() {
     let ca = Ca::new(&rcgen::PKCS_ED25519);
     let anchors = format!("--external-trust-anchors={}", ca.root_pem);
     for (flag, why) in [
-        ("--openbao-address=", "no authority is named"),
+        ("--openbao-address=", "neither --openbao-address nor --cert-manager-issuer-name is"),
         ("--openbao-address=bao:8200", "--openbao-address is invalid"),
         ("--openbao-address=https://me:secret@bao", "--openbao-address is invalid"),
         ("--cert-manager-issuer-name=root", "allowed is one of them"),

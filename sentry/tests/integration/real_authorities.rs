@@ -140,7 +140,7 @@ async fn a_new_installation_waits_for_openbao_and_an_expired_backup_is_renewed()
     let deployment = dapr.upgrade(&values);
     bao.seal();
     let unseals = async {
-        dapr.event("IssuerNotRenewed", "Sentry cannot start without one").await;
+        dapr.event("IssuerNotRenewed", "Sentry cannot start without an issuer").await;
         assert!(dapr.stored("ca.crt").is_empty());
         bao.unseal();
     };

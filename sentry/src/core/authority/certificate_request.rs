@@ -34,7 +34,7 @@ pub fn progress(status: &Value) -> Progress {
     } else if holding("Ready").is_some() {
         Progress::Issued(format!("{}\n{}", pem("certificate"), pem("ca")))
     } else if holding("Approved").is_some() {
-        Progress::Pending(condition("Ready").map_or_else(|| "no issuer has taken it".into(), message))
+        Progress::Pending(condition("Ready").map_or_else(|| "no cert-manager issuer has processed it".into(), message))
     } else {
         Progress::Unapproved
     }

@@ -77,7 +77,7 @@ impl Failure {
     }
 
     pub fn unbridgeable(why: impl std::fmt::Display) -> Self {
-        let advice = "dapr_sentry.externalIssuer.allowOutage moves anyway, and all applications must then restart";
+        let advice = "To move anyway, set dapr_sentry.externalIssuer.allowOutage, and then restart all applications";
         Self::new(
             Cause::Unbridgeable,
             format!("a move to the new root would cut off running sidecars, {why}. {advice}"),

@@ -56,7 +56,7 @@ impl PinnedRoots {
         let stored = StoredX509 { anchors: root.pem().into(), chain: chain.into(), key: key.to_pkcs8_pem().into() };
         let bundle = X509Bundle::load(stored, now).map_err(|error| error.to_string())?;
         match bundle.chain_not_after() - now {
-            left if left < 2 * MIN_REMAINING_SECS => Err(format!("a certificate of its chain ends in {left}s")),
+            left if left < 2 * MIN_REMAINING_SECS => Err(format!("a certificate of its chain expires in {left}s")),
             _ => Ok(bundle),
         }
     }

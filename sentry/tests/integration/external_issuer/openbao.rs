@@ -22,7 +22,7 @@ async fn log_with(server: Router) -> String {
     let token = format!("--openbao-token-file={}", start.dir.path().join("creds/token").display());
     let anchors = Ca::new(&rcgen::PKCS_ED25519).root_pem;
     let sentry = start.flag(&token).variable("DAPRCP_SENTRY_EXTERNAL_TRUST_ANCHORS", anchors).spawn();
-    let failed = || async { Some(sentry.log()).filter(|log| log.contains("Sentry cannot start without one")) };
+    let failed = || async { Some(sentry.log()).filter(|log| log.contains("Sentry cannot start without an issuer")) };
     let log = testkit::wait_until("an attempt fails", PATIENCE, failed).await;
     assert!(!sentry.dir.path().join("creds/ca.crt").exists(), "sentry has created a root of its own");
     log
