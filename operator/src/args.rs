@@ -24,7 +24,7 @@ pub struct Args {
     /// Time between two passes of the watchdog: a duration of at least 1s, `once`, or `0` to switch it off.
     #[arg(long, value_name = "DURATION", default_value = "0")]
     pub watch_interval: String,
-    /// Evictions of the watchdog per minute; 0 or less means no limit.
+    /// Maximum number of pods that the watchdog evicts per minute; 0 or less means no limit.
     #[arg(long, value_name = "PODS", default_value_t = 20)]
     pub max_pod_restarts_per_minute: i32,
     /// Act as leader without leader election.
@@ -63,13 +63,13 @@ pub struct Args {
     /// Status of Dapr's resources: `inform`, `strict` for Ready=False after an error, or `none` to remove it.
     #[arg(long, value_name = "MODE", default_value = "inform")]
     pub resource_status: StatusMode,
-    /// Name that resolves to all replicas of placement, which is asked for stranded sidecars; empty turns that off.
+    /// Address that resolves to all placement replicas, used to detect stranded sidecars; empty turns that off.
     #[arg(long, value_name = "HOST:PORT", default_value = "")]
     pub placement_address: String,
     /// Evict pods whose sidecar has been stranded for 90 s, within their disruption budgets.
     #[arg(long)]
     pub restart_stranded_sidecars: bool,
-    /// Evict pods that lack the current root this long before the old one ends, such as 1080h; `0` turns that off.
+    /// Evict pods that lack the current root this long before the old root expires, such as 1080h; `0` turns that off.
     #[arg(long, value_name = "DURATION", default_value = "0", value_parser = not_negative)]
     pub evict_before_root_ends: Duration,
     /// Serve `/sidecars` on the health port: a list of all connected sidecars, with app ids and addresses.

@@ -161,7 +161,7 @@ impl Connection {
     ) -> Result<Reply, Refusal> {
         let Some(method) = method else {
             if let Ok(id) = &self.identity {
-                let what = "a call for a kind of resource, so the sidecar gets none of them";
+                let what = "a call for an unknown kind of resource, so the sidecar gets no such resources";
                 self.store.metrics.unknown.ignore(what, id.namespace().as_str(), id.app_id().as_str());
             }
             return Err(Refusal::UnknownMethod(request.uri().path().to_owned()));

@@ -160,7 +160,7 @@ impl OldRoots {
                 Err(error) if failures + 1 == cluster.scopes.len() => return Err(error.into()),
                 Err(error) => {
                     failures += 1;
-                    tracing::warn!(%error, ?scope, "pods of a namespace are not searched for old roots");
+                    tracing::warn!(%error, ?scope, "cannot list a namespace's pods to check them for old roots");
                 }
             }
         }
@@ -183,10 +183,10 @@ impl OldRoots {
                 (Severity::Normal, "DaprRootEviction", format!("the pod {name} is evicted, because it {lack}"))
             }
             Outcome::Spared(hazard) if !hazard.stops(Purpose::EndingRoot) => blocked(format!(
-                "is spared until {}, so restart it before that: {hazard}",
+                "is not evicted until {}, so restart it before that: {hazard}",
                 end.saturating_sub(LAST_DAYS).unwrap_or(end)
             )),
-            Outcome::Spared(hazard) => blocked(format!("is spared: {hazard}")),
+            Outcome::Spared(hazard) => blocked(format!("is not evicted: {hazard}")),
             Outcome::Refused(why) => blocked(format!("cannot be evicted now: {why}")),
         };
         self.events.report(Report { about: reference_to_owner(namespace, &pod.controller), severity, reason, note });

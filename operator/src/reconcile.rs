@@ -31,7 +31,7 @@ pub async fn while_leading<F: Future<Output = ()>>(
         tokio::select! {
             biased;
             () = &mut working => {
-                return if stop.is_cancelled() { Ok(()) } else { Err("its work ended while it was leading".into()) };
+                return if stop.is_cancelled() { Ok(()) } else { Err("a task of the leader ended unexpectedly".into()) };
             }
             () = turned(&mut leading, false) => {}
         }

@@ -79,7 +79,10 @@ fn write(report: &ProblemReport, left_out: u64) {
             );
         }
         Some(ObjectProblem::SecretInNewerField(field)) => {
-            tracing::warn!(%namespace, name, kind = kind_name, %field, left_out, "a newer field refers to a Secret");
+            tracing::warn!(
+                %namespace, name, kind = kind_name, %field, left_out,
+                "a field that is newer than this control plane refers to a Secret, which is not resolved"
+            );
         }
         None => tracing::info!(%namespace, name, kind = kind_name, left_out, "resource has no more problems"),
     }

@@ -166,7 +166,7 @@ impl StrandedSidecars {
             let advice = if connected.contains(app.namespace.as_str()) {
                 "delete this pod".into()
             } else {
-                format!("{}. Check the way to placement before you delete this pod", Hazard::NoPlacement)
+                format!("{}. Check that placement is reachable before you delete this pod", Hazard::NoPlacement)
             };
             let note = "the sidecar has lost placement and does not reconnect, so it may run actors that have moved to \
                 other pods, or hang in calls of actors";
@@ -184,7 +184,7 @@ impl StrandedSidecars {
                 tracing::info!(namespace, pod = name, "pod with a stranded sidecar evicted");
                 "the pod is evicted, because its sidecar has lost placement and does not reconnect".into()
             }
-            Ok(Outcome::Spared(hazard)) => format!("the pod with a stranded sidecar is spared: {hazard}"),
+            Ok(Outcome::Spared(hazard)) => format!("the pod with a stranded sidecar is not evicted: {hazard}"),
             Ok(Outcome::Refused(why)) => format!("the pod with a stranded sidecar cannot be evicted now: {why}"),
             Ok(Outcome::Gone) => return false,
             Err(error) => {

@@ -31,10 +31,10 @@ pub struct Command {
     /// Namespace of the release.
     #[arg(long, value_name = "NAME", default_value = "dapr-system")]
     namespace: String,
-    /// What the change does to placement's StatefulSet.
+    /// What the upgrade or rollback does to placement's StatefulSet.
     #[arg(long, value_name = "CHANGE", default_value = "replace")]
     placement: Change,
-    /// The change replaces upstream's scheduler by this control plane's, or the other way round.
+    /// The upgrade or rollback replaces upstream's scheduler by this control plane's, or the other way round.
     #[arg(long)]
     scheduler: bool,
     /// Folder with CRDs in JSON, which `prepare` applies.

@@ -142,7 +142,7 @@ async fn way_to_placement() -> Result<()> {
         sleep(OUTAGE).await;
         let pod = trial.access.pod_names(trial.namespace, "without-actors").await?.pop().context("no pod is left")?;
         let warnings = trial.warnings("Pod", &pod).await?;
-        ensure!(warnings.iter().any(|note| note.contains("Check the way to placement")), "{pod}: {warnings:?}");
+        ensure!(warnings.iter().any(|note| note.contains("Check that placement is reachable")), "{pod}: {warnings:?}");
         Ok(())
     })
     .await

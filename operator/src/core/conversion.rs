@@ -64,9 +64,9 @@ pub struct PartialConversion {
 /// Why an object was converted only in part.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, thiserror::Error)]
 pub enum Problem {
-    #[error("annotation {FORM} is not the v2alpha1 form it should be: only the route was taken over")]
+    #[error("annotation {FORM} is malformed: only spec.route was converted")]
     Malformed,
-    #[error("the v2alpha1 form does not fit an annotation, so this object cannot be changed as v1alpha1")]
+    #[error("the v2alpha1 fields cannot be saved in an annotation, so this object cannot be changed as v1alpha1")]
     NotCarried,
     #[error("spec is not an object and was left as it is")]
     NoSpec,

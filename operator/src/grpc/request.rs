@@ -83,7 +83,7 @@ impl RequestMessage {
         let bytes = match collected {
             Ok(Ok(collected)) => collected.to_bytes(),
             Ok(Err(error)) if error.is::<http_body_util::LengthLimitError>() => return Err(Refusal::TooLarge),
-            Ok(Err(_)) | Err(_) => return Err(Refusal::Malformed("it did not arrive")),
+            Ok(Err(_)) | Err(_) => return Err(Refusal::Malformed("the body did not arrive")),
         };
         let Some((head, message)) = bytes.split_at_checked(HEAD) else {
             return Err(Refusal::Malformed("it has no message"));
@@ -92,8 +92,8 @@ impl RequestMessage {
             return Err(Refusal::Malformed("it is compressed"));
         }
         if head[1..] != u32::try_from(message.len()).unwrap_or(u32::MAX).to_be_bytes() {
-            return Err(Refusal::Malformed("it is not one message"));
+            return Err(Refusal::Malformed("the body is not exactly one gRPC message"));
         }
-        Self::decode(message).map_err(|_| Refusal::Malformed("its message is not of this service"))
+        Self::decode(message).map_err(|_| Refusal::Malformed("the message cannot be decoded"))
     }
 }

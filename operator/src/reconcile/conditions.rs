@@ -235,7 +235,7 @@ fn event(namespace: &Namespace, (verdict, problem): News<'_>) -> Report {
     let key = ObjectKey { namespace: namespace.clone(), name: name.to_string() };
     let (severity, reason, note) = match problem {
         Some(problem) => (Severity::Warning, problem.reason, problem.note.clone()),
-        None => (Severity::Normal, "Resolved", "What was reported before is in order again".to_owned()),
+        None => (Severity::Normal, "Resolved", "The problems that were reported earlier are resolved".to_owned()),
     };
     Report { about: reference_to(*kind, &key, &verdict.manifest.uid), severity, reason, note }
 }

@@ -60,8 +60,8 @@ impl Contest {
             severity: Severity::Warning,
             reason: "ContestedConversion",
             note: format!(
-                "the control planes of namespaces {ours} and {theirs} both convert {crd}; {ours} leaves it to \
-                 {theirs}. Uninstall one of them"
+                "the control planes of namespaces {ours} and {theirs} both convert {crd}; {ours} leaves the \
+                 conversion to {theirs}. Uninstall one control plane"
             ),
         }
     }

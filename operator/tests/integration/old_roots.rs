@@ -130,7 +130,7 @@ async fn an_only_pod_gets_a_warning_and_goes_in_the_last_days() {
     });
     let running = shop.run();
     assert_eq!(shop.pods_after(HOUR / 4).await.len(), 3);
-    assert!(shop.has_event("DaprRootEvictionBlocked", "till", "is spared until"));
+    assert!(shop.has_event("DaprRootEvictionBlocked", "till", "is not evicted until"));
     assert!(shop.has_event("DaprRootEvictionBlocked", "cart", "restart.dapr.io/skip"));
     shop.publish(3);
     assert_eq!(shop.pods_after(HOUR / 4).await, ["cart-0", "cart-1"]);

@@ -81,7 +81,7 @@ pub fn judge(pod: &Pod, labelling: Labelling) -> Verdict {
     }
     let group = owner.api_version.split_once('/').map_or("", |(group, _)| group);
     if !CONTROLLERS.contains(&(group, owner.kind.as_str())) {
-        let why = format!("the injector does not serve every {} by name", owner.kind);
+        let why = format!("the injector may not be allowed to add sidecars to pods of a {}", owner.kind);
         return Verdict::Futile { why };
     }
     // The pod's name is the default app id, but only a StatefulSet's pods already have their name when the injector

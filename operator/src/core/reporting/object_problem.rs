@@ -64,7 +64,10 @@ impl ObjectProblem {
     pub fn to_problem(&self) -> Problem {
         let note = match self {
             Self::Unreadable(reason) => {
-                format!("{reason}. Sidecars keep the last version that could be read; new ones go without the field")
+                format!(
+                    "{reason}. Sidecars keep the last version that could be read; if there is none, they get the \
+                     resource without the field"
+                )
             }
             Self::Unresolved(missing_value) => {
                 let fix = match missing_value.absence {
@@ -79,12 +82,12 @@ impl ObjectProblem {
                  the control plane, unless the sidecar reads that Secret itself"
             ),
             Self::InvalidPolicy(reason) => format!(
-                "{reason}. daprd 1.19 would skip the whole policy, so it gets only the valid grants within the limits \
-                 and denies other calls. Correct or split the policy"
+                "{reason}. daprd 1.19 would skip the whole policy, so such sidecars get only the valid grants within \
+                 the limits and deny other calls. Correct or split the policy"
             ),
             Self::Withheld { app_id, version, reason } => {
                 let cause = if *version == SidecarVersion::Unknown {
-                    "The version of the sidecar is unknown: give the daprd image its version as tag"
+                    "The version of the sidecar is unknown: tag the daprd image with its version"
                 } else {
                     "The sidecar is too old for this policy"
                 };
