@@ -28,7 +28,7 @@ use crate::sidecar_defaults::{
 #[command(
     name = "injector",
     about,
-    after_help = "What sidecars look like is set by environment variables, upstream's and without prefix: NAMESPACE and \
+    after_help = "Sidecars are configured by upstream's environment variables, which have no prefix: NAMESPACE and \
                   SIDECAR_IMAGE (required), SIDECAR_IMAGE_PULL_POLICY, ALLOWED_SERVICE_ACCOUNTS, NATIVE_SIDECAR_ENABLED, \
                   … docs/injector.md explains them all.\n\n\
                   `injector explain --help`: what the injector would do to the workloads in files, without a cluster."

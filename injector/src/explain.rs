@@ -53,13 +53,13 @@ pub struct Explain {
     /// Helm values of the Dapr installation; later files override earlier ones. By default those of the chart.
     #[arg(long, value_name = "FILE", num_args = 1..)]
     values: Vec<PathBuf>,
-    /// Namespace of objects without one.
+    /// Namespace for objects that name none.
     #[arg(short, long, value_name = "NAME", default_value = "default")]
     namespace: String,
     /// Namespace of the Dapr installation.
     #[arg(long, value_name = "NAME", default_value = "dapr-system")]
     dapr_namespace: String,
-    /// Exit with 1 for every certain problem, also if the sidecar starts.
+    /// Exit with 1 for any definite problem, even if the sidecar would start.
     #[arg(long)]
     strict: bool,
 }
