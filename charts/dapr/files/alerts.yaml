@@ -119,7 +119,7 @@ groups:
     for: 5m
     labels: {severity: warning}
     annotations:
-      summary: "{{ $labels.pod }} uses over 80 % of its limit for {{ $labels.limit }}. Raise it before more sidecars come."
+      summary: "{{ $labels.pod }} uses over 80 % of its limit for {{ $labels.limit }}. Raise that limit before you add sidecars."
       runbook_url: docs/monitoring.md#daprlimitnear
   - alert: DaprRootRotationBlocked
     expr: max by (reason) (dapr_sentry_root_rotation_blocked) == 1
@@ -133,7 +133,7 @@ groups:
     for: 5m
     labels: {severity: critical}
     annotations:
-      summary: "Sentry cannot use the Secret dapr-trust-bundle ({{ $labels.reason }}). It signs with the last valid one, but would not start again."
+      summary: "Sentry cannot use the Secret dapr-trust-bundle ({{ $labels.reason }}). It signs with the last valid bundle, but would fail after a restart."
       runbook_url: docs/monitoring.md#daprtrustbundleunusable
   - alert: DaprSentryCannotIssueCertificates
     expr: sum(increase(dapr_sentry_sign_requests_total{reason=~"unavailable|internal"}[10m])) > 0
@@ -248,7 +248,7 @@ groups:
     for: 10m
     labels: {severity: warning}
     annotations:
-      summary: "The Raft log of {{ $labels.pod }} is not shortened by snapshots, so its volume will fill up."
+      summary: "The Raft log of {{ $labels.pod }} is not compacted by snapshots, so its volume will fill up."
       runbook_url: docs/monitoring.md#daprplacementloggrows
 - name: dapr-scheduler
   # Metrics `etcd_*` may also be those of the API server's etcd, which has no metric `dapr_scheduler_leader`.
@@ -311,7 +311,7 @@ groups:
     for: 15m
     labels: {severity: warning}
     annotations:
-      summary: "{{ $value }} jobs or reminders of {{ $labels.app_id }}{{ $labels.actor_type }} in the namespace {{ $labels.app_namespace }} are due, but no sidecar is there to take them."
+      summary: "{{ $value }} jobs or reminders of {{ $labels.app_id }}{{ $labels.actor_type }} in the namespace {{ $labels.app_namespace }} are due, but no sidecar is connected to receive them."
       runbook_url: docs/monitoring.md#daprjobswithoutsidecar
   - alert: DaprSchedulerStoreDamaged
     # A replica opens its closed store again and again, and each time needs a moment to find the damage.
@@ -337,7 +337,7 @@ groups:
     expr: time() - (dapr_scheduler_store_possible_loss_timestamp_seconds != 0) < 86400
     labels: {severity: warning}
     annotations:
-      summary: "{{ $labels.pod }} has dropped a torn write that no other replica has. Its jobs are lost if they were acknowledged."
+      summary: "{{ $labels.pod }} has dropped a torn write that no other replica has. Any acknowledged jobs in that write are lost."
       runbook_url: docs/monitoring.md#daprschedulerpossibleloss
   - alert: DaprSchedulerHasTwoLeaders
     expr: sum(dapr_scheduler_leader) > 1
@@ -351,7 +351,7 @@ groups:
     for: 5m
     labels: {severity: warning}
     annotations:
-      summary: "The disk of {{ $labels.pod }} reports errors. If they last, delete the pod but keep its volume claim."
+      summary: "The disk of {{ $labels.pod }} reports errors. If they persist, delete the pod but keep its volume claim."
       runbook_url: docs/monitoring.md#daprschedulerdiskfails
   - alert: DaprSchedulerDiskSlow
     expr: histogram_quantile(0.99, sum by (pod, le) (rate(dapr_scheduler_raft_append_seconds_bucket[5m]))) > 0.25
@@ -372,7 +372,7 @@ groups:
     for: 10m
     labels: {severity: warning}
     annotations:
-      summary: "The store of {{ $labels.pod }} takes {{ $value | humanizePercentage }} of the space that its volume has for it. When space is short, new jobs are refused."
+      summary: "The store of {{ $labels.pod }} uses {{ $value | humanizePercentage }} of the space available to it on its volume. When space is short, new jobs are refused."
       runbook_url: docs/monitoring.md#daprschedulervolumealmostfull
   - alert: DaprSchedulerOutOfSpace
     expr: dapr_scheduler_volume_short == 1
@@ -387,5 +387,5 @@ groups:
     for: 2m
     labels: {severity: warning}
     annotations:
-      summary: "The clock of {{ $labels.pod }} differs by {{ $value }} s from those of the other replicas."
+      summary: "The clock of {{ $labels.pod }} differs by {{ $value }} s from the other replicas' clocks."
       runbook_url: docs/monitoring.md#daprschedulerclockwrong

@@ -33,7 +33,7 @@ control plane would be replaced by pods that never start.
 {{- range $local -}}
 {{- /* A node names a pinned image without its tag. */ -}}
 {{- if not (has (regexReplaceAll ":[^:/]+@" . "@") $held) -}}
-{{- fail (printf "the image %s cannot be pulled and is on no node, so the running control plane would be replaced by pods that never start. Push the images of this control plane to a registry and set global.controlPlane.registry to it (global.registry is that of daprd and of upstream's scheduler), or import them on every node, which reports them within a minute. global.allowDisruptiveUpgrade=true skips this check" .) -}}
+{{- fail (printf "the image %s cannot be pulled and is on no node, so the running control plane would be replaced by pods that never start. Push the images of this control plane to a registry and set global.controlPlane.registry to it (global.registry is that of daprd and of upstream's scheduler), or import them on every node and wait a minute until the nodes report them. global.allowDisruptiveUpgrade=true skips this check" .) -}}
 {{- end -}}
 {{- end -}}
 {{- end -}}
@@ -71,7 +71,7 @@ upstream's does not.
 {{- $isGiven := or $tls.external $tls.root.certPEM -}}
 {{- $replacesUpstreams := and .root.Release.IsUpgrade .installed.anchors (eq .installed.sentry "upstream") -}}
 {{- if and $replacesUpstreams (not $isGiven) (include "dapr.valuesHadCA" .installed.bundle) -}}
-{{- fail (printf "the values of the installed release contain the certificate authority (`dapr upgrade` and `dapr mtls renew-certificate` put it there), but these do not. So Helm would delete it, and every running sidecar would refuse the control plane. Add dapr_sentry.tls as `helm get values %s --namespace %s` prints it. If it prints none, set global.allowDisruptiveUpgrade=true" .root.Release.Name .root.Release.Namespace) -}}
+{{- fail (printf "the values of the installed release contain the certificate authority (`dapr upgrade` and `dapr mtls renew-certificate` put it there), but the new values do not. So Helm would delete it, and every running sidecar would refuse the control plane. Add dapr_sentry.tls as `helm get values %s --namespace %s` prints it. If it prints none, set global.allowDisruptiveUpgrade=true" .root.Release.Name .root.Release.Namespace) -}}
 {{- end -}}
 {{- end -}}
 
@@ -156,7 +156,7 @@ anybody who may create a Component could block them.
 {{- define "dapr.refuseLostJobs" -}}
 {{- $replicas := int .v.dapr_scheduler.replicas -}}
 {{- if and (include "dapr.takesJobsOver" .) (ne $replicas 3) -}}
-{{- fail (printf "dapr_scheduler.replicas is %d, but this upgrade replaces upstream's scheduler, whose jobs are on the volumes of 3 replicas, so some could be lost. Remove it for this upgrade and set it in the next one, or set global.allowDisruptiveUpgrade=true" $replicas) -}}
+{{- fail (printf "dapr_scheduler.replicas is %d, but this upgrade replaces upstream's scheduler, whose jobs are on the volumes of 3 replicas, so some could be lost. Remove the value for this upgrade and set it in the next one, or set global.allowDisruptiveUpgrade=true" $replicas) -}}
 {{- end -}}
 {{- end -}}
 

@@ -28,13 +28,13 @@ scheduler of this control plane cannot use one.
 {{- end }}
 {{- if include "dapr.takesJobsOver" (dict "v" .V "installed" .Installed) }}
 
-The scheduler takes over the jobs of upstream's, which this upgrade replaces. To see that it has:
+The new scheduler takes over the jobs of upstream's scheduler. To verify that:
   kubectl logs --namespace {{ .Release.Namespace }} --selector app=dapr-scheduler-server --tail=-1 | grep 'taken over'
 {{- end }}
 {{- include "dapr.storageNotes" . }}
 {{- if and .Installed.hasAuthority (not .V.dapr_sentry.externalIssuer.trustAnchors) }}
 
-> Warning: this upgrade removes dapr_sentry.externalIssuer. Sentry now leaves your root for
+> Warning: this upgrade removes dapr_sentry.externalIssuer. Sentry now replaces your root with
 > one of its own, and all applications must restart. To undo that, restore the values.
 {{- end }}
 {{- end -}}
@@ -125,7 +125,7 @@ To keep the old sidecar, upgrade with --reset-then-reuse-values --set global.tag
 {{- if and (include "dapr.upgradeSteps" . | fromJson) (not (include "dapr.canRunHooks" .)) }}
 
 > Warning: no upgrade hooks ran, because dapr_operator.image.name or global.controlPlane.tag
-> names an image that may lack them. Apply the CRDs of this chart yourself.
+> names an image that may lack the hooks. Apply the CRDs of this chart yourself.
 {{- end }}
 {{- end -}}
 

@@ -18,7 +18,7 @@ dict "root" . "v" values "installed" the result of `dapr.lookUp`
 
 {{- define "dapr.refusePartialCA" -}}
 {{- if and .external (or .root.certPEM .issuer.certPEM .issuer.keyPEM) -}}
-{{- fail "dapr_sentry.tls.external is true, so somebody else keeps the certificate authority: remove root.certPEM, issuer.certPEM and issuer.keyPEM of dapr_sentry.tls" -}}
+{{- fail "dapr_sentry.tls.external is true, so the certificate authority is managed outside of this chart: remove root.certPEM, issuer.certPEM and issuer.keyPEM of dapr_sentry.tls" -}}
 {{- end -}}
 {{- $missing := list -}}
 {{- range $name, $pem := dict "root.certPEM" .root.certPEM "issuer.certPEM" .issuer.certPEM "issuer.keyPEM" .issuer.keyPEM -}}

@@ -60,7 +60,7 @@ the port of its Service is.
 {{- fail "dapr_sentry.externalIssuer has trustAnchors, but names no authority: set openbao.address or certManager.issuerRef.name, or remove trustAnchors too to move back to sentry's own root" -}}
 {{- end -}}
 {{- if and $isNamed .tls.root.certPEM -}}
-{{- fail "dapr_sentry.externalIssuer names an authority, but each upgrade would restore the certificate authority in dapr_sentry.tls: remove its root.certPEM, issuer.certPEM and issuer.keyPEM. The running sentry keeps that authority, and moves from it" -}}
+{{- fail "dapr_sentry.externalIssuer names an authority, but each upgrade would restore the certificate authority in dapr_sentry.tls: remove its root.certPEM, issuer.certPEM and issuer.keyPEM. The running sentry keeps its current CA until it has moved to the external one" -}}
 {{- end -}}
 {{- if and $isNamed (ne .mode "kubernetes") -}}
 {{- fail (printf "dapr_sentry.externalIssuer names an authority, but with dapr_sentry.mode=%s sentry cannot write the Secret dapr-trust-bundle: set it to kubernetes" .mode) -}}

@@ -16,7 +16,7 @@ fn a_secret_that_somebody_else_keeps_is_not_rendered() {
     // Sentry copies the trust anchors there, and may not create it.
     assert_eq!(object(&objects, "ConfigMap", "dapr-trust-bundle")["data"], Value::Null);
     let message = refusal(&["--set", external, "--set", "dapr_sentry.tls.root.certPEM=x"]);
-    assert!(message.contains("somebody else keeps the certificate authority"), "{message}");
+    assert!(message.contains("the certificate authority is managed outside of this chart"), "{message}");
 }
 
 #[test]
