@@ -98,16 +98,18 @@ impl Pod {
         pods::app(self.number)
     }
 
-    /// Has `conversation` on one new connection after another, until it succeeds. Each goes to any of the `servers`.
+    /// Has `conversation` on one new connection after another, until it succeeds. The first goes to any of the `servers`,
+    /// and each further one to the next, because a Service does not keep leading to a replica that has died.
     pub async fn persist<T>(
         &self,
         servers: &[SocketAddr],
         tls: &Arc<ClientConfig>,
         conversation: impl AsyncFn(SendRequest<Bytes>) -> Result<T>,
     ) -> T {
-        let mut backoff = FIRST_BACKOFF;
+        let (mut backoff, mut position) = (FIRST_BACKOFF, rand::random_range(..servers.len()));
         loop {
-            let server = servers[rand::random_range(..servers.len())];
+            position = (position + 1) % servers.len();
+            let server = servers[position];
             let turn = HANDSHAKES.acquire().await;
             let dialled = Box::pin(pods::dial_tls(self.number, server, Arc::clone(tls))).await;
             drop(turn);
