@@ -69,7 +69,8 @@ pub fn run(comparison: &Comparison, options: &Options) -> Result<()> {
     let build = if options.ours_only { Programs::build_ours } else { Programs::build };
     let programs = build(comparison.binaries.as_deref(), services)?;
     let application = has_workflows.then(Application::build).transpose()?;
-    let needs_disk = options.has(Part::SlowWorkflows) || options.has(Part::SlowTree);
+    let needs_disk =
+        [Part::SlowWorkflows, Part::FirstWorkflows, Part::SlowTree].into_iter().any(|part| options.has(part));
     let disk = if needs_disk { SlowDisk::if_available()? } else { None };
     let setup = Setup { programs, repeat: comparison.repeat, replicas: replicas::COUNT, options };
     let single = Setup { programs: setup.programs.clone(), replicas: 1, ..setup };
@@ -87,8 +88,8 @@ pub fn run(comparison: &Comparison, options: &Options) -> Result<()> {
             let alone = report.measure("workflows with one replica", &[Side::Ours], 1, |side| measure(&single, side));
             rows::workflows(&mut report, disk, &runs, &alone);
         }
-        if options.has(Part::FirstWorkflows) {
-            let measure = |side| finish(LIMIT, application.first_workflows(&setup, side));
+        if let Some(disk) = disk.as_ref().filter(|_| options.has(Part::FirstWorkflows)) {
+            let measure = |side| finish(LIMIT, application.first_workflows(&setup, side, disk));
             let runs = report.measure("first workflows", &SIDES, comparison.repeat, measure);
             rows::first_workflows(&mut report, &runs);
         }

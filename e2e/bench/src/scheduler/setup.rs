@@ -53,7 +53,7 @@ pub enum Part {
     Workflows,
     /// The same with 2 ms added to each fsync of the replicas.
     SlowWorkflows,
-    /// A workflow that starts right after its worker, with each side's placement.
+    /// A workflow that starts right after its worker, with each side's placement on the slow disk.
     FirstWorkflows,
     /// Memory of an idle replica.
     Idle,

@@ -41,8 +41,9 @@ const WARM_UP: Duration = Duration::from_secs(1);
 const AFTERWARDS: Duration = Duration::from_millis(250);
 /// The number of first workflows of each side.
 pub const STARTS: usize = 24;
-/// The time from the start of a worker to its first workflow, as in the examples of Dapr's Python SDK.
-const FIRST_AFTER: &str = "10ms";
+/// By how many microseconds each first workflow begins later after its worker than the one before. A workflow races with
+/// placement's round, whose length depends on the machine, so the delays cover a range. Dapr's Python SDK takes about 10 ms.
+const DELAY_STEP_MICROS: usize = 500;
 /// A first workflow that takes this many seconds has waited until daprd gave up its call for a missing actor type.
 const STALLED: f64 = 1.5;
 /// Time between two samples of memory in a soak.
@@ -130,14 +131,22 @@ impl Application {
         results.map_err(|error| anyhow!("{error:#}\nend of the log of daprd:\n{}", daprd.log_tail()))
     }
 
-    /// Runs the first workflow in each of [`STARTS`] new sidecars.
-    pub(super) async fn first_workflows(&self, setup: &Setup<'_>, side: Side) -> Result<FirstWorkflows> {
-        let placement = lead(ServerCommand::new(setup.programs.path(side, "placement"))?)?;
+    /// Runs the first workflow in each of [`STARTS`] new sidecars. Placement has its log on the slow disk, because with a log in
+    /// memory a round ends before any workflow can begin.
+    pub(super) async fn first_workflows(
+        &self,
+        setup: &Setup<'_>,
+        side: Side,
+        disk: &SlowDisk,
+    ) -> Result<FirstWorkflows> {
+        let placement = ServerCommand::new(setup.programs.path(side, "placement"))?.flag("--raft-logstore-path=raft");
+        let placement = lead(disk.apply(placement))?;
         let replicas = Replicas::start(&setup.programs, side).await?;
-        let start = |number| {
+        let start = |number: usize| {
             // In a namespace of its own, no earlier sidecar causes a round.
             let daprd = start_daprd(&self.daprd, &format!("first-{number}"), &placement, &replicas)?;
-            let flags = [format!("--sidecar={}", daprd.address()), format!("--first-after={FIRST_AFTER}")];
+            let delay = (number + 1) * DELAY_STEP_MICROS;
+            let flags = [format!("--sidecar={}", daprd.address()), format!("--first-after={delay}us")];
             let printed = output(Command::new(&self.worker).args(flags))?;
             Ok(printed.lines().last().context("the worker has printed no duration")?.parse()?)
         };
