@@ -72,7 +72,7 @@ fn seven_ordinary_mistakes_are_named_with_their_lines_and_fixes() {
     assert!(complete.out.ends_with("5 objects: 5 errors, 2 warnings, 0 notes\n"), "{}", complete.out);
     let first = "tests/analyze/seven-mistakes.yaml:5:3: error DAPR1003: there is no component type \"state.reddis\"
   in      Component default/carts, spec.type
-  effect  sidecars that get it exit at their start
+  effect  sidecars that load it exit at startup
   fix     write \"state.redis\"
 ";
     assert!(complete.out.starts_with(first), "{}", complete.out);

@@ -39,7 +39,7 @@ fn with_upstreams_operator_the_sidecars_still_tell_what_they_have_loaded() {
     for labels in world.objects.iter_mut().filter_map(|object| object["metadata"]["labels"].as_object_mut()) {
         labels.remove("dapr.io/implementation");
     }
-    let gap = "What was sent to cart-0, cart-1 is not known: upstream's operator does not tell.";
+    let gap = "What was sent to cart-0, cart-1 is not known: upstream's operator does not report it.";
     assert_has(&described(world), &[gap, "carts state.in-memory - by 2 of 2 pods\n"]);
 }
 
@@ -53,7 +53,10 @@ fn without_the_right_to_forward_ports_nothing_is_called_sent_or_loaded() {
 #[test]
 fn an_app_with_actors_but_no_store_has_a_finding_and_is_no_host() {
     let text = described(shop::world());
-    assert!(text.contains("DAPR1017: it has the actor type \"Cart\"") && !text.contains("Actor types:"), "{text}");
+    assert!(
+        text.contains("DAPR1017: the app hosts the actor type \"Cart\"") && !text.contains("Actor types:"),
+        "{text}"
+    );
     let (_, text) = run(&mut ApiServer::start(shop::world()).dapr("actors --timeout 10m"));
     assert_has(&text, &["No actor type has a host.", "no actor state store (DAPR1017): shop/cart."]);
 }

@@ -96,7 +96,7 @@ macro_rules! rules {
 pub(crate) const REFUSED: &str = "the API server refuses the object";
 pub(crate) const REFUSED_UNLESS_SELF_HOSTED: &str =
     "the API server refuses the object, unless it is only for `dapr run`";
-pub(crate) const EXITS: &str = "sidecars that get it exit at their start";
+pub(crate) const EXITS: &str = "sidecars that load it exit at startup";
 
 rules! {
     1001 UNKNOWN_FIELD Error "A field does not exist",

@@ -264,7 +264,10 @@ pub fn together<'a>(report: &mut Report<'a>, namespace: &Namespace<'a>) {
     let actor_type = namespace.contents.actor_types.get(workload.id()).and_then(|types| types.first());
     let has_no_store = namespace.is_listed(Kind::Component) && namespace.actor_stores.of(workload.id()).is_none();
     if let Some(actor_type) = actor_type.filter(|_| is_first && has_no_store) {
-        report.add(NO_ACTOR_STORE.at(id, format!("it has the actor type {}, and gets no store", quoted(actor_type))));
+        report.add(
+            NO_ACTOR_STORE
+                .at(id, format!("the app hosts the actor type {}, but has no actor state store", quoted(actor_type))),
+        );
     }
 }
 

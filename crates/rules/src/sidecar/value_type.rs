@@ -177,7 +177,7 @@ fn resource(value: &str) -> Option<(Problem, Effect)> {
             Problem::malformed(value, format!("{wanted}, which invalidates all resource annotations")),
             Effect::Ignored,
         )),
-        Ok(amount) if amount < 0.0 => Some((Problem::malformed(value, "an amount above 0"), Effect::Refused)),
+        Ok(amount) if amount < 0.0 => Some((Problem::malformed(value, "an amount of 0 or more"), Effect::Refused)),
         Ok(_) => None,
     }
 }
