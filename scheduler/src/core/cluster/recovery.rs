@@ -221,7 +221,7 @@ mod tests {
         let reports = [last_of("0"), Report { has_other_history: true, ..last_of("1") }];
         for new_cluster in [false, true] {
             let Step::Refuse(advice) = step(&reports, 0, new_cluster) else { panic!("a store is chosen") };
-            assert!(advice.contains("1 has another history"), "{advice}");
+            assert!(advice.contains("log of 1 has diverged"), "{advice}");
         }
     }
 
