@@ -516,7 +516,7 @@ dapr_scheduler:
   # added: whether the port for metrics tells anybody how many jobs an app has, as an
   # autoscaler needs. No effect on upstream's scheduler.
   serveBacklog: true
-  # added: true tells each sidecar of one replica instead of all. That saves memory in large
+  # added: true connects each sidecar to one replica instead of all. That saves memory in large
   # clusters, but a sidecar's jobs wait longer if its replica fails. No effect on upstream's scheduler.
   oneReplicaPerSidecar: false
   # added: backups of all jobs on a schedule.

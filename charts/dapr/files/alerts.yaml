@@ -100,7 +100,7 @@ groups:
     for: 5m
     labels: {severity: warning}
     annotations:
-      summary: "No external authority is named any more, so sentry moves to a root of its own. Restore dapr_sentry.externalIssuer to undo that."
+      summary: "No external authority is configured any more, so sentry moves to a root of its own. Restore dapr_sentry.externalIssuer to undo that."
       runbook_url: docs/monitoring.md#daprleavingexternalroot
   - alert: DaprCertificateNotRenewed
     # Certificates are renewed after half of their life. This is the last third of a short life, and the last half hour

@@ -8,7 +8,7 @@ use crate::core::rotation::{Blocked, Change, NewRoot, Plan, PodCount, Trigger, V
 use crate::events::Events;
 
 const RESTART: &str = "kubectl dapr restart --all-namespaces";
-const LEAVING: &str = "no external authority is named any more, so sentry moves to a root of its own, and all \
+const LEAVING: &str = "no external authority is configured any more, so sentry moves to a root of its own, and all \
     applications must restart. If that is a mistake, restore the values dapr_sentry.externalIssuer, which undoes the move";
 
 pub(super) struct Reporter<'a> {
