@@ -88,7 +88,7 @@ async fn deliveries(cluster: &Cluster, namespace: &str, app_id: &str) -> Seen<Ve
     let path = &format!("/sidecars.json?namespace={}&app={}", escaped(namespace), escaped(app_id));
     let ask = |pod: Pod| async move {
         let page = async {
-            pod.is_ours.then_some(()).ok_or_else(|| Unseen::Failed("upstream's operator does not tell".into()))?;
+            pod.is_ours.then_some(()).ok_or_else(|| Unseen::Failed("upstream's operator does not report it".into()))?;
             port(&pod, |operator| operator.port("--state-port", 8081))?.json(cluster, path).await
         };
         (pod.name.clone(), page.await)

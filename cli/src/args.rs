@@ -87,7 +87,7 @@ pub enum Command {
         #[command(flatten)]
         output: Output,
     },
-    /// List the workflows, and say why each unfinished one stands still. This reads the stores of the apps.
+    /// List the workflows, and say what each unfinished one waits for. This reads the state stores of the apps.
     Workflows(Workflows),
     /// Show the rate, errors and latency of calls, Components and topics, and the memory of the sidecars.
     Stat {
@@ -118,7 +118,7 @@ pub enum Command {
         /// Restore only this part.
         #[arg(long, value_name = "PART")]
         only: Option<Part>,
-        /// Replace a different CA of the cluster. Sidecars that trust only that one must be restarted.
+        /// Replace the cluster's CA if it differs from the backup's. Sidecars that trust only the replaced CA must be restarted.
         #[arg(long)]
         replace_ca: bool,
         /// Save and delete all jobs of upstream's scheduler first, as after a rollback. Otherwise no job is replaced or deleted.
@@ -141,7 +141,7 @@ pub enum Command {
     },
     /// Show the versions of this plugin, the control plane and the sidecars.
     Version {
-        /// Only that of the plugin, without asking the cluster.
+        /// Show only the plugin's version, without asking the cluster.
         #[arg(long)]
         client: bool,
         #[command(flatten)]
@@ -155,20 +155,20 @@ pub enum Command {
 
 #[derive(Subcommand)]
 pub enum Described {
-    /// Show its health and pods, what they were sent and have loaded, its actor types, jobs and findings.
+    /// Show an app's health and pods, the resources that they were sent and have loaded, its actor types, jobs and findings.
     App {
-        /// As in the annotation dapr.io/app-id.
+        /// The app's ID, as in the annotation dapr.io/app-id.
         app_id: String,
         #[command(flatten)]
         watch: Watch,
         #[command(flatten)]
         output: Output,
     },
-    /// Show its history, why it stands still, and the commands that steer it.
+    /// Show a workflow's history, what it waits for, and the commands that suspend, resume or end it.
     Workflow {
-        /// The ID of the instance.
+        /// The ID of the workflow instance.
         id: String,
-        /// Its app; by default all apps with workflows are asked.
+        /// The ID of the workflow's app; by default all apps with workflows are asked.
         #[arg(long, value_name = "APP_ID")]
         app: Option<String>,
         /// Also show inputs and outputs, which may be private.
@@ -181,19 +181,19 @@ pub enum Described {
 
 #[derive(clap::Args)]
 pub struct Workflows {
-    /// Only those of this app.
+    /// Only the workflows of this app.
     #[arg(long, value_name = "APP_ID")]
     pub app: Option<String>,
-    /// Only those with one of these statuses, separated by commas.
+    /// Only the workflows with one of these statuses, separated by commas.
     #[arg(long, value_delimiter = ',', ignore_case = true)]
     pub status: Vec<Status>,
     /// Only the instances of the workflow with this name.
     #[arg(long)]
     pub name: Option<String>,
-    /// Only those that were created at least this long ago, such as 90m or 48h.
+    /// Only the workflows that were created at least this long ago, such as 90m or 48h.
     #[arg(long, value_name = "TIME", value_parser = age)]
     pub older_than: Option<SignedDuration>,
-    /// Only those that a fault keeps from going on.
+    /// Only the workflows that cannot continue because of a fault.
     #[arg(long)]
     pub stuck: bool,
     /// Read the status of at most this many instances of each app, before the filters apply.
@@ -229,14 +229,14 @@ pub struct Restart {
 
 #[derive(clap::Args, Clone, Copy)]
 pub struct Watch {
-    /// Watch the sidecars that have had failures for this long. Requests that only fail for 1m are a fault.
+    /// How long to watch the sidecars that have had failures. Requests that keep failing for 1m are a fault.
     #[arg(long, value_name = "TIME", value_parser = interval)]
     pub interval: Option<Duration>,
 }
 
 #[derive(clap::Args, Clone, Copy)]
 pub struct Output {
-    /// Tables for people, with more columns if wide, or the same facts as JSON or YAML.
+    /// The output format: text prints tables, wide adds columns, and json and yaml have the same facts for programs.
     #[arg(short = 'o', long = "output", default_value = "text")]
     pub format: Format,
 }

@@ -226,7 +226,7 @@ impl<'a> Verified<'a> {
         }
         self.restore_jobs(cluster, options)
             .await
-            .context("the jobs are not restored; the command can be repeated when this is mended")?;
+            .context("the jobs are not restored; remove the cause, and repeat the command")?;
         if let Some((saved, stored, step)) = ca {
             self.restore_ca(&cluster.within(STALL), saved, stored, step).await?;
         }

@@ -330,7 +330,7 @@ async fn restart(flags: &Connection, args: &Restart) -> Result<u8> {
     if let Some(down) = plan.with(Action::Unavailable).first() {
         let name = printable(&down.name.to_string()).into_owned();
         eprintln!(
-            "Nothing is restarted while the {name} lacks pods. Mend it, or leave it out with --selector or --app."
+            "Nothing is restarted while the {name} lacks pods. Repair it, or leave it out with --selector or --app."
         );
         return Ok(1);
     }

@@ -43,10 +43,10 @@ pub struct Connection {
     /// A PEM file with the certificate authority of the API server.
     #[arg(long, global = true, value_name = "FILE")]
     pub certificate_authority: Option<String>,
-    /// A PEM file with your certificate.
+    /// A PEM file with your client certificate.
     #[arg(long, global = true, value_name = "FILE")]
     pub client_certificate: Option<String>,
-    /// A PEM file with its key.
+    /// A PEM file with the private key of the client certificate.
     #[arg(long, global = true, value_name = "FILE")]
     pub client_key: Option<String>,
     /// The name in the API server's certificate, if it is not that of its address.
@@ -62,8 +62,8 @@ pub struct Connection {
     /// A group to impersonate; can be repeated.
     #[arg(long, global = true, value_name = "GROUP")]
     pub as_group: Vec<String>,
-    /// Time for all answers, such as 30s or 2m, or 0 for a day; by default 4s for check and otherwise 30s, from the
-    /// last page of a long list.
+    /// How long to wait for all answers together, such as 30s or 2m, or 0 for a day; by default 4s for check, and
+    /// otherwise 30s. The default begins again with each page of a long list.
     #[arg(long, visible_alias = "request-timeout", global = true, value_name = "TIME", value_parser = duration)]
     pub timeout: Option<Duration>,
 }

@@ -85,7 +85,7 @@ async fn inspect(
     replicas: Vec<Seen<Channel>>,
     request: &InspectRequest,
 ) -> (Vec<Inspection>, Option<String>) {
-    const TOO_OLD: &str = "this scheduler does not tell";
+    const TOO_OLD: &str = "this version of the scheduler does not report them";
     let ask = |replica: Seen<Channel>| {
         cluster.in_time(async move {
             let answer =

@@ -139,7 +139,7 @@ impl Restarts<'_> {
                 say(&format!("  fix: {fix}"));
                 if at + 1 < entries.len() {
                     let rest = count(entries.len() - at - 1, "more workload");
-                    say(&format!("Stopped before {rest}. Mend the cause, and run the command again to go on."));
+                    say(&format!("Stopped before {rest}. Remove the cause, and run the command again to continue."));
                 }
                 return Ok(false);
             }

@@ -96,7 +96,7 @@ impl<'a> Hub<'a> {
                 // daprd hands an unknown method to its gRPC proxy, so an old sidecar may answer with an error of the
                 // proxy.
                 _ if status.code() == Code::Unimplemented || status.message().contains("proxy") => {
-                    Unseen::Failed("daprd tells this only from 1.17 on".into())
+                    Unseen::Failed("daprd reports this only from 1.17 on".into())
                 }
                 _ => Unseen::Failed(format!("the sidecar answers: {}", quote(status.message()))),
             })
@@ -166,7 +166,7 @@ impl Reading<'_> {
                 let known: BTreeSet<_> = self.host.unfinished().collect();
                 ids.extend(listed.ids.into_iter().filter(|id| !known.contains(id)));
             }
-            Err(reason) => self.lacks("the instances without work in the scheduler", &reason),
+            Err(reason) => self.lacks("the instances that have no reminder in the scheduler", &reason),
         }
         ids
     }
@@ -233,7 +233,7 @@ async fn read_app<'a>(
     let pods: Vec<_> = host.pods.iter().filter_map(named).take(LOGS).collect();
     let hub = match pods.first() {
         Some(pod) => Hub::open(cluster, pod).await,
-        None => Err(Unseen::Failed("no sidecar runs, so only the scheduler tells".into())),
+        None => Err(Unseen::Failed("no sidecar runs, so only the scheduler's reminders were read".into())),
     };
     let hub = hub.inspect_err(|reason| reading.lacks("the store", reason)).ok();
     // Reading the statuses gets only a part of the time, so that some remains for the histories.

@@ -37,7 +37,7 @@ pub struct Args {
     /// Analyze the files as if they were applied to the cluster
     #[arg(long)]
     pub(super) live: bool,
-    /// The files are all there is: an app, Secret or Component that they lack does not exist
+    /// Treat the files as the whole deployment, so that an app, Secret or Component which they lack counts as missing
     #[arg(long, requires = "files", conflicts_with = "live")]
     pub(super) complete: bool,
     /// Format of the findings

@@ -22,9 +22,9 @@ const FAILURES: [(&str, &str); 6] = [
     ("missing in charts/", "a dependency is missing; run `helm dependency build`"),
     ("execution error at", "a template requires or refuses a value; give it with --values"),
     ("nil pointer evaluating", "a template reads a value that is not set; give it with --values"),
-    ("YAML parse error", "a template produces invalid YAML; run it to see where"),
-    ("parse error", "a template has a syntax error; run it to see where"),
-    ("target for patch", "a patch matches no object; run it to see which"),
+    ("YAML parse error", "a template produces invalid YAML; run that command yourself to see where"),
+    ("parse error", "a template has a syntax error; run that command yourself to see where"),
+    ("target for patch", "a patch matches no object; run that command yourself to see which"),
 ];
 
 pub struct Program {
@@ -63,7 +63,10 @@ impl Program {
         }
         let status = status.with_context(|| format!("`{title}` was stopped"))?;
         let errors = String::from_utf8_lossy(&fs::read(errors)?).into_owned();
-        let why = FAILURES.iter().find(|(part, _)| errors.contains(part)).map_or("run it to see why", |(_, why)| why);
+        let why = FAILURES
+            .iter()
+            .find(|(part, _)| errors.contains(part))
+            .map_or("run that command yourself to see why", |(_, why)| why);
         ensure!(status.success(), "`{title}` fails: {why}, or leave the folder out with --exclude");
         Ok(files::text("the output", File::open(output)?)?)
     }
@@ -80,7 +83,7 @@ fn watch(child: &mut Child, [output, errors]: &[PathBuf; 2], deadline: Instant) 
         if let Some(status) = status {
             return Ok(status);
         }
-        ensure!(Instant::now() < deadline, "the time is over; --timeout gives more");
+        ensure!(Instant::now() < deadline, "it has not ended within the --timeout");
         ensure!(
             memory_kib(child).unwrap_or(0) <= MAX_MEMORY_MIB << 10,
             "it used more than {MAX_MEMORY_MIB} MiB of memory"

@@ -57,7 +57,7 @@ fn next_saved(file: &mut BufReader<File>) -> Result<Option<Record>> {
     let (mut length, mut bytes) = ([0; 8], Vec::new());
     file.read_exact(&mut length)?;
     let length = u64::from_be_bytes(length);
-    ensure!(file.take(length).read_to_end(&mut bytes)? as u64 == length, "it ends within a job");
+    ensure!(file.take(length).read_to_end(&mut bytes)? as u64 == length, "the file ends in the middle of a job");
     Ok(Some(Record::decode(&*bytes)?))
 }
 
@@ -84,9 +84,7 @@ impl Restore<'_> {
         if replaces && present > 0 {
             let names = self.etcd.names().await?;
             let saved = self.save(names).await.context("the scheduler's jobs cannot be saved, so none was deleted")?;
-            eprintln!(
-                "deleting them: until this command has succeeded, the scheduler lacks jobs, so keep the apps stopped"
-            );
+            eprintln!("deleting the scheduler's jobs; keep the apps stopped until this command has succeeded");
             let deletions = iter(&saved).map(|(name, version)| self.etcd.delete(name, *version));
             deletions.buffer_unordered(AT_ONCE).try_collect::<()>().await?;
         }
@@ -176,7 +174,7 @@ impl Restore<'_> {
         eprintln!("jobs stored: {stored}, existing: {existing}");
         ensure!(
             unfit.is_empty(),
-            "all others are stored, but these are too large for the scheduler, or it cannot read them: {}",
+            "all other jobs are stored, but the scheduler finds these too large or unreadable: {}",
             some(&unfit)
         );
         Ok(())

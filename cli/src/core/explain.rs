@@ -33,7 +33,7 @@ fn one(rule: &Rule) -> String {
     let gap = if remarks.is_empty() { "" } else { "\n" };
     format!(
         "{code}: {title}\n  severity  {severity}, or lower if the case is milder or less certain\n  reason    {}\n  \
-         effect    {effect}\n  fix       {fix}\n\n{remarks}{gap}Lines with - cause the finding, and lines with + mend it:\n\n{}",
+         effect    {effect}\n  fix       {fix}\n\n{remarks}{gap}Lines with - cause the finding, and lines with + correct it:\n\n{}",
         rule.reason(),
         rule.example(),
     )

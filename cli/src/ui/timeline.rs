@@ -27,7 +27,7 @@ pub fn draw(instance: &Instance, now: Timestamp) -> Markup {
     let (width, height) = (LABELS + BARS + 2.0 * NARROWEST, ROW * (steps.len() + 1));
     html! {
         h2 { "Timeline" }
-        div.picture { svg.timeline viewBox={ "0 0 " (width) " " (height) } width=(width) aria-label="Steps along the time" {
+        div.picture { svg.timeline viewBox={ "0 0 " (width) " " (height) } width=(width) aria-label="Timeline of the steps" {
             text.detail x=(LABELS) y="12" { (first.strftime("%H:%M:%S UTC")) }
             text.detail x=(LABELS + BARS) y="12" text-anchor="end" { (span(length)) " later" }
             @for (at, step) in steps.iter().enumerate() {

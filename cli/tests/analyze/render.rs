@@ -112,7 +112,7 @@ fn a_chart_that_fails_hides_no_other_finding_and_shows_no_value() {
 #[test]
 fn a_program_is_stopped_at_its_limits_and_runs_only_on_request() {
     for (script, time, reason) in
-        [("exec sleep 600", "100ms", "the time is over"), ("exec yes", "60s", "more than 64 MiB")]
+        [("exec sleep 600", "100ms", "not ended within the --timeout"), ("exec yes", "60s", "more than 64 MiB")]
     {
         let repository = Repository::of(&[("Chart.yaml", CHART), ("bin/helm", &format!("#!/bin/sh\n{script}\n"))]);
         let bin = repository.0.path().join("bin");

@@ -168,7 +168,7 @@ async fn outage(trial: &Trial, before: &Bundle) -> Result<Bundle> {
     connect_openbao(&trial.cluster, false)?;
     compat::restart(&trial.cluster, SENTRY)?;
     bundle::command(&trial.access, "renew").await?;
-    check_says(trial, "issuer", "warning", &["(unavailable)", "it signs until"]).await?;
+    check_says(trial, "issuer", "warning", &["(unavailable)", "the issuer is valid until"]).await?;
     ensure!(Bundle::read(&trial.access).await?.chain == before.chain, "the issuer changed without OpenBao");
     connect_openbao(&trial.cluster, true)?;
     renewed(trial, before).await

@@ -74,7 +74,7 @@ fn withdrawal_note(service: &Service) -> Option<String> {
     let fix = format!(
         "{find}, and restart those apps; first correct their dapr.io/actors-disseminate-timeout if it is below 10s"
     );
-    (!names.is_empty()).then(|| format!("some sidecars run without it, because theirs expired: {fix}"))
+    (!names.is_empty()).then(|| format!("some sidecars run without a lease, because theirs has expired: {fix}"))
 }
 
 fn sidecar_notes(pods: &[Pod]) -> Vec<String> {
@@ -89,8 +89,10 @@ fn sidecar_notes(pods: &[Pod]) -> Vec<String> {
         (!found.is_empty()).then(|| format!("{what} in {}", listed(&found)))
     };
     let notes = [
-        note("daprd is too old for it", &is_older),
-        note("it is not tested with the daprd", &|pod| !is_older(pod) && !pod.version().is_some_and(is_tested)),
+        note("daprd is too old for the lease", &is_older),
+        note("the lease is not tested with the version of daprd", &|pod| {
+            !is_older(pod) && !pod.version().is_some_and(is_tested)
+        }),
         note("dapr.io/actors-disseminate-timeout is not between 10s and 30s", &|pod| {
             !is_older(pod) && has_odd_timer(pod)
         }),

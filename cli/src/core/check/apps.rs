@@ -1,5 +1,7 @@
 //! Turns the health of the apps into rows of `check`: one summary, and rows for broken apps and for failing requests.
 
+use std::collections::BTreeSet;
+
 use jiff::Timestamp;
 
 use super::verdict::{Status, Verdict};
@@ -12,20 +14,28 @@ pub const ALL: &str = "apps";
 const ONE: &str = "app/";
 /// Max number of rows for broken apps, and separately for failures.
 const ROWS: usize = 20;
-const LIST: &str = "kubectl dapr apps --all-namespaces";
+
+/// The command that lists these apps. It names their namespace if they share one, because the user may lack the rights
+/// for the others.
+fn list_command<'a>(apps: impl Iterator<Item = &'a AppHealth>) -> String {
+    match Vec::from_iter(apps.map(|app| &app.namespace).collect::<BTreeSet<_>>())[..] {
+        [namespace] => format!("`kubectl dapr apps --namespace {namespace}`"),
+        _ => "`kubectl dapr apps --all-namespaces`".into(),
+    }
+}
 
 pub fn all(apps: &Apps) -> Verdict {
     if let Some(reason) = apps.read_error() {
         return Verdict::unknown(reason);
     }
-    let summary = apps.summary();
+    let (summary, list) = (apps.summary(), list_command(apps.apps.iter().filter(|app| !app.causes.is_empty())));
     if apps.broken().next().is_some() {
         let gap = apps.first_not_known().map(|gap| format!("; not checked: {gap}")).unwrap_or_default();
-        return Verdict::warning(summary + &gap, format!("`{LIST}` has all causes"), "docs/apps.md");
+        return Verdict::warning(summary + &gap, format!("{list} has all causes"), "docs/apps.md");
     }
     let noted: Vec<_> = apps.apps.iter().filter(|app| !app.causes.is_empty()).map(AppHealth::path).collect();
     let note =
-        (!noted.is_empty()).then(|| format!("`{LIST}` has notes on {} ({})", count(noted.len(), "app"), some(&noted)));
+        (!noted.is_empty()).then(|| format!("{list} has notes on {} ({})", count(noted.len(), "app"), some(&noted)));
     let verdict = Verdict::ok(summary).noting(note);
     match apps.gaps.first().map(ToString::to_string).or(apps.first_not_known().cloned()) {
         Some(gap) => {

@@ -73,7 +73,11 @@ pub fn root(facts: &Facts) -> Verdict {
     newest.map_or_else(
         || {
             let message = "the ConfigMap dapr-trust-bundle has no root certificate";
-            Verdict::failed(message, "sentry writes it: read its log", "docs/sentry.md#objects-and-files")
+            Verdict::failed(
+                message,
+                "sentry writes that ConfigMap, so read sentry's log",
+                "docs/sentry.md#objects-and-files",
+            )
         },
         |end| expiry("root", end, facts),
     )
@@ -96,7 +100,7 @@ fn external_issuer(facts: &Facts) -> Option<Verdict> {
         return Some(Verdict::warning(format!("{message} {}", when(end, facts.now)), fix, MOVING));
     };
     let end = facts.now.checked_add(left).ok()?;
-    let lasts = format!("it signs until {}, for {}", end.strftime("%Y-%m-%d %H:%M UTC"), span(left));
+    let lasts = format!("the issuer is valid until {}, for {}", end.strftime("%Y-%m-%d %H:%M UTC"), span(left));
     let why = problem.map(|problem| format!(" ({problem})")).unwrap_or_default();
     let overdue = format!("the issuer's renewal is overdue by {}{why}; {lasts}", span(due.abs()));
     let chain = facts.issuer_chain.as_deref().ok().zip(facts.anchors.as_deref().ok());
@@ -140,7 +144,7 @@ pub fn issuer(facts: &Facts) -> Verdict {
             OWN_CA,
         ),
         _ if sentry_shows(facts, "dapr_sentry_leaving_external_root") => Verdict::warning(
-            "no external authority is named any more, so sentry moves to a root of its own",
+            "no external authority is configured any more, so sentry moves to a root of its own",
             "restore dapr_sentry.externalIssuer to undo that, or run kubectl dapr restart --all-namespaces",
             MOVING,
         ),

@@ -152,7 +152,9 @@ fn shared_app_ids(apps: &[&k8s::Pod]) -> Option<Verdict> {
     }
     workloads.retain(|[_, app_id], names| !app_id.is_empty() && names.len() > 1);
     let shared = some(workloads.keys().map(|app| app.join("/")));
-    let message = format!("several workloads are {shared}; its Service will stay with one instead of the last changed");
+    let message = format!(
+        "several workloads are {shared}; its Service will keep selecting one of them, instead of the one that changed last"
+    );
     let fix = "to move the calls to another workload, scale the former one to zero";
     (!workloads.is_empty()).then(|| Verdict::warning(message, fix, "docs/operator.md#services"))
 }
@@ -166,7 +168,7 @@ fn untagged_sidecars(apps: &[&k8s::Pod], policies: &[Value]) -> Option<Verdict> 
         namespaces.contains(namespace(&pod.metadata)) && Pod::of_app(pod).is_some_and(is_untagged)
     })?;
     let message = format!("the image of daprd has no version in {pods}, so they will get no grants with `requires`");
-    Some(Verdict::warning(message, "give the image its version as tag", "docs/operator.md#workflow-access-policies"))
+    Some(Verdict::warning(message, "tag the daprd image with its version", "docs/operator.md#workflow-access-policies"))
 }
 
 /// Whether the sidecar was given its own certificates through `SSL_CERT_DIR`. That shows in the Windows user
@@ -227,7 +229,7 @@ fn namespace_defaults(namespaces: &[k8s::Namespace]) -> Option<Verdict> {
     };
     let names = listed(namespaces.iter().map(|namespace| &namespace.metadata).filter(has_defaults))?;
     let message = format!("annotations of Dapr on the Namespaces {names} will become defaults of their pods");
-    Some(Verdict::warning(message, "remove those that are not meant so", "docs/injector.md#defaults"))
+    Some(Verdict::warning(message, "remove those that are not meant as defaults", "docs/injector.md#defaults"))
 }
 
 fn token_validators(system: &Value) -> Option<Verdict> {
@@ -290,10 +292,12 @@ fn requests(services: &[&k8s::Pod], setup: &Setup) -> Option<Verdict> {
     let quotas = setup.quotas.iter().filter(|quota| limits_them(json!(quota.spec))).map(|quota| &quota.metadata);
     let ranges = setup.ranges.iter().filter(|range| limits_them(json!(range.spec))).map(|range| &range.metadata);
     let names = listed(quotas.chain(ranges))?;
-    let message = format!("this control plane has requests by default, which the quotas or ranges {names} may refuse");
+    let message = format!(
+        "this control plane requests CPU and memory by default, which the ResourceQuotas or LimitRanges {names} may refuse"
+    );
     Some(Verdict::warning(
         message,
-        "compare them, or set `resources` for each service",
+        "compare the quotas with these requests, or set `resources` for each service",
         "docs/production.md#cpu-and-memory",
     ))
 }
@@ -330,5 +334,5 @@ fn room_for_takeover(services: &[&k8s::Pod], claims: &[k8s::PersistentVolumeClai
     let names = listed(claims.iter().filter(is_small).map(|claim| &claim.metadata))
         .or_else(|| named(services, lacks_memory))?;
     let message = format!("the jobs may not fit into a third of the volume or a quarter of the memory of {names}");
-    Some(Verdict::warning(message, "give the scheduler more, or delete jobs", TAKEOVER))
+    Some(Verdict::warning(message, "give the scheduler a larger volume or more memory, or delete jobs", TAKEOVER))
 }

@@ -139,7 +139,8 @@ pub fn watches(operator: &Service) -> Option<Verdict> {
     }
     let stale = operator.metrics().find_map(|(pod, metrics)| {
         let kinds = metrics.above("dapr_operator_watch_stale_seconds", "kind", STALE_SECONDS);
-        (!kinds.is_empty()).then(|| format!("{} has heard nothing of {} for over 5 minutes", pod.name, some(kinds)))
+        (!kinds.is_empty())
+            .then(|| format!("{} has had no update from its watch of {} for over 5 minutes", pod.name, some(kinds)))
     });
     Some(match stale {
         Some(message) => Verdict::failed(
@@ -158,7 +159,7 @@ pub fn upgrade(facts: &Facts) -> Verdict {
     const FROM_UPSTREAM: &str = "docs/upgrade.md#from-upstreams-chart";
     let this = env!("CARGO_PKG_VERSION");
     let Some(operator) = facts.service(Role::Operator).and_then(|operator| operator.replicas.first()) else {
-        return Verdict::unknown(&"the operator has no pod that tells its version");
+        return Verdict::unknown(&"the operator has no pod whose image shows its version");
     };
     let installed = release(operator);
     let scheduler = facts.service(Role::Scheduler).filter(|scheduler| !scheduler.is_ours());

@@ -126,13 +126,10 @@ pub fn roots(pods: &[Pod], facts: &Facts) -> Verdict {
             Verdict::warning(message, format!("{RESTART_OUTDATED}; {}", RetiredRoots::PRICE), RETIRE)
         } else if !old.is_empty() {
             let message = format!("sidecars have only the old root in {}", listed(&old));
-            let end = old_root_end(facts)
-                .map(|end| format!("; it ends {}, on {}", when(end, facts.now), end.strftime("%Y-%m-%d %H:%M UTC")));
-            Verdict::warning(
-                message + &end.unwrap_or_default(),
-                format!("before it ends, {RESTART_OUTDATED}"),
-                ROTATION,
-            )
+            let end = old_root_end(facts).map(|end| {
+                format!("; that root stops working {}, on {}", when(end, facts.now), end.strftime("%Y-%m-%d %H:%M UTC"))
+            });
+            Verdict::warning(message + &end.unwrap_or_default(), format!("before then, {RESTART_OUTDATED}"), ROTATION)
         } else {
             Verdict::ok("no sidecar lacks a current root")
         }

@@ -46,7 +46,7 @@ fn no_leader(service: &Service) -> Verdict {
     } else if !abstaining.is_empty() && damaged.is_empty() {
         (format!("bring back all replicas, and let them reach each other on port {port} to compare their logs"), DAMAGE)
     } else if running > members / 2 {
-        ("follow the line scheduler-store".into(), DAMAGE)
+        ("follow the fix of the check `scheduler-store`".into(), DAMAGE)
     } else {
         (format!("bring back a majority: {} must run", count(members / 2 + 1, "replica")), LOST)
     };
@@ -133,7 +133,7 @@ pub fn damage(facts: &Facts, scheduler: &Service) -> Option<Verdict> {
     } else if scheduler.wanted == Some(1) || scheduler.states().any(|(_, state)| state.quorum) {
         Verdict::failed(message, repair, DAMAGE)
     } else {
-        let fix = format!("bring back a leader, or let this name the best store: {repair}");
+        let fix = format!("bring back a leader, or let this command name the replica with the best store: {repair}");
         Verdict::failed(message, fix, DAMAGE)
     })
 }
@@ -165,9 +165,9 @@ pub fn room(scheduler: &Service) -> Verdict {
         return Verdict::unknown(&scheduler.silence());
     };
     if limit > UNLIMITED {
-        return Verdict::unknown(&format!("jobs take {}, and only the volumes limit them", size(used)));
+        return Verdict::unknown(&format!("jobs use {}, and only the size of the volumes limits them", size(used)));
     }
-    let message = format!("jobs take {} of {} ({:.0} %)", size(used), size(limit), 100.0 * used / limit);
+    let message = format!("jobs use {} of {} ({:.0} %)", size(used), size(limit), 100.0 * used / limit);
     let fix = "delete jobs that nobody needs, or enlarge the volumes and dapr_scheduler.etcdSpaceQuota";
     if used >= FULL * limit {
         Verdict::failed(format!("the store is full, and new jobs are refused at its limit: {message}"), fix, LIMITS)

@@ -189,7 +189,7 @@ fn faults_of_replicas_are_named() {
         &["versions: Warning: and upstream's 1.18.3"],
     );
     let stale = "dapr_operator_watch_stale_seconds{kind=\"Component\"} 301";
-    assert_named(|f| reports(f, Role::Operator, stale), &["watches: Failed: nothing of Component"]);
+    assert_named(|f| reports(f, Role::Operator, stale), &["watches: Failed: its watch of Component"]);
 }
 
 #[test]
@@ -266,13 +266,13 @@ fn an_external_issuer_is_judged_by_its_renewal() {
     assert_named(external(0, 0, &[2]), &[]);
     assert_named(
         external(24, 1, &[3]),
-        &["issuer: Warning: (unavailable); it signs until 2026-01-04 12:00 UTC, for 3d"],
+        &["issuer: Warning: (unavailable); the issuer is valid until 2026-01-04 12:00 UTC, for 3d"],
     );
     assert_named(
         external(-3, 1, &[2]),
-        &["issuer: Warning: overdue by 3h (unavailable); it signs until 2026-01-03 09:00"],
+        &["issuer: Warning: overdue by 3h (unavailable); the issuer is valid until 2026-01-03 09:00"],
     );
-    assert_named(external(-30, 0, &[1]), &["issuer: Failed: it signs until 2026-01-02 06:00 UTC, for 18h"]);
+    assert_named(external(-30, 0, &[1]), &["issuer: Failed: the issuer is valid until 2026-01-02 06:00 UTC, for 18h"]);
     assert_named(external(24, 0, &[3, 20]), &["issuer: Warning: the signer of the issuer expires in 20d"]);
     let unmoved = "dapr_sentry_issuer_problem{reason=\"unbridgeable\"} 1\ndapr_sentry_issuer_expiry_seconds 8640000";
     assert_named(
@@ -447,7 +447,10 @@ fn faults_of_the_store_and_its_backups_are_named() {
     );
     assert_named(|f| reports(f, Role::Scheduler, &format!("{STORE}950")), &["room-for-jobs: Failed: is full"]);
     let unlimited = STORE.replace("1000", "9.2e+18") + "10";
-    assert_named(|f| reports(f, Role::Scheduler, &unlimited), &["room-for-jobs: Unknown: only the volumes"]);
+    assert_named(
+        |f| reports(f, Role::Scheduler, &unlimited),
+        &["room-for-jobs: Unknown: only the size of the volumes"],
+    );
     let began = |time: &str, active: &[Value]| {
         let status = json!({"lastSuccessfulTime": "2025-12-29T12:00:00Z", "lastScheduleTime": time, "active": active});
         move |f: &mut Facts| f.backups = Ok(typed(&json!({"status": status})))

@@ -108,9 +108,11 @@ fn service(app: &Subject<'_>) -> Option<Cause> {
     let message = format!("other apps cannot call it by Kubernetes' DNS, because there is no Service {name}");
     let is_served = app.workloads.iter().any(|one| matches!(one.kind, Kind::Deployment | Kind::StatefulSet));
     Some(match refusal {
-        Some(event) => {
-            Cause::fault("NoService", format!("{message}: {}", quote(&event.message)), "remove that obstacle")
-        }
+        Some(event) => Cause::fault(
+            "NoService",
+            format!("{message}: {}", quote(&event.message)),
+            "correct what the operator's message names",
+        ),
         None if is_served && app.evidence.stopped.contains(&Role::Operator) => {
             Cause::fault("NoService", message, app.way_to(Role::Operator))
         }

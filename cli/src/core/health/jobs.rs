@@ -47,7 +47,9 @@ fn refused(app: &Subject<'_>, sidecar: Running<'_>) -> Option<Cause> {
         return Some(Cause::fault(
             "JobsRefused",
             message,
-            format!("let the app answer POST /job/{name}, or delete the job; this shows for 5m after the last one"),
+            format!(
+                "let the app answer POST /job/{name}, or delete the job; this is shown until 5m after the last dropped job"
+            ),
         ));
     }
     let line = recent(&["failed to invoke schedule app job", "failed to invoke scheduled actor reminder"])?;
@@ -95,7 +97,7 @@ fn given_up(app: &Subject<'_>) -> Option<Cause> {
     let error = lost.error_in(app.running().filter_map(Running::log)).map(|error| format!(": {error}"));
     let message = format!("the scheduler has given up {what}{others}{}", error.unwrap_or_default());
     let fix = format!(
-        "mend the app's handler, or give the job a failure policy with more retries; `{}` lists them",
+        "correct the app's handler, or give the job a failure policy with more retries; `{}` lists them",
         list(app)
     );
     // Only the time of the last lost tick is known, so the start is unknown if there were several.

@@ -79,7 +79,9 @@ fn counted(target: &Target<'_, '_>) -> Option<Cause> {
     let why = Some(why.into_iter().chain(streak.words()).collect::<Vec<_>>().join("; ")).filter(|why| !why.is_empty());
     let message = format!("{verb} ({}){}", symptom.figures(), why.map(|why| format!(": {why}")).unwrap_or_default());
     let caveat = match symptom.extent {
-        Extent::Ever if is_fault => Some("this also shows if the app has stopped trying, until it is restarted"),
+        Extent::Ever if is_fault => {
+            Some("if the app has stopped sending these requests, this stays until its pod is restarted")
+        }
         _ if is_fault => None,
         _ => Some(if meaning == Meaning::Error { WATCH } else { "this may also be normal work" }),
     };

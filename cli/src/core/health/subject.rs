@@ -26,7 +26,7 @@ pub const GRACE: SignedDuration = SignedDuration::from_mins(1);
 /// For how long a failure in a log, or an exit of a container, counts as recent.
 pub const RECENT: SignedDuration = SignedDuration::from_mins(5);
 /// Advice for failures that are only a note, because they were not observed for long enough.
-pub const WATCH: &str = "`--interval 1m` watches for a minute";
+pub const WATCH: &str = "`kubectl dapr apps --interval 1m` watches for a minute";
 
 /// One app whose health is judged, with the evidence that belongs to it.
 pub struct Subject<'a> {

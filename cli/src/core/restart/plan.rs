@@ -15,7 +15,7 @@ use crate::core::facts::resource::{Gap, incomplete};
 use crate::core::output::view::{Block, Cell};
 use crate::core::output::words::some;
 
-const RETIRED: &str = "roots: it trusts a retired one";
+const RETIRED: &str = "roots: it trusts a retired root";
 
 /// The cluster-wide facts against which every workload's sidecars are compared.
 #[derive(Debug, Default)]

@@ -70,8 +70,8 @@ impl Sidecar {
     pub fn lack_of(&self, anchors: &[Certificate]) -> Option<String> {
         match Trust::of(&self.anchors, anchors)? {
             Trust::Current => None,
-            Trust::Old => Some("roots: it lacks the new one".into()),
-            Trust::Foreign => Some("roots: it has none of sentry's".into()),
+            Trust::Old => Some("roots: it lacks the new root".into()),
+            Trust::Foreign => Some("roots: it trusts no root of sentry".into()),
         }
     }
 

@@ -74,8 +74,8 @@ fn a_sidecar_is_outdated_by_a_root_that_it_lacks_and_not_by_one_that_was_removed
     let (old, new) = (sample::root(10), sample::root(400));
     let both = format!("{new}{old}");
     let differences = |held: &str, given: &str| sidecar(&trusting(held)).differences(&sidecar(&trusting(given)));
-    assert_eq!(differences(&old, &both), ["roots: it lacks the new one"]);
-    assert_eq!(differences(&old, &new), ["roots: it has none of sentry's"]);
+    assert_eq!(differences(&old, &both), ["roots: it lacks the new root"]);
+    assert_eq!(differences(&old, &new), ["roots: it trusts no root of sentry"]);
     assert_eq!(differences(&both, &new), [""; 0]);
 }
 

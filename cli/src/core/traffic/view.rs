@@ -96,7 +96,7 @@ impl Traffic {
             Block::table(
                 &["namespace", "app", "kind", "app or component", "topic", "rate/s", "errors", "p50", "p95", "p99"],
                 flows,
-                none("None in this time."),
+                none("No requests in this interval."),
             ),
             Block::Heading("Sidecars".into()),
             Block::table(

@@ -275,7 +275,11 @@ impl<'a> Case<'a> {
         let is_stuck = failed.len() >= FAILURES && self.has_lasted(failed[failed.len() - 1].ended);
         Standstill {
             is_stuck,
-            ..stuck("ActivityFails", has_failed(failed) + &next, "mend what it needs; the workflow tries it again")
+            ..stuck(
+                "ActivityFails",
+                has_failed(failed) + &next,
+                "remove the cause of the error; the workflow will retry the activity",
+            )
         }
     }
 

@@ -16,7 +16,7 @@ pub enum Status {
     Pending,
     Suspended,
     Stalled,
-    /// Only the scheduler was read, which has work for it.
+    /// The scheduler has a reminder for the workflow, but its status could not be read.
     Unfinished,
 }
 

@@ -35,8 +35,8 @@ fn the_lease_is_recommended_for_three_replicas_and_its_exceptions_are_named() {
     let expected = [
         "on",
         "with a single replica, all actors stop if it stalls for 30 s",
-        "daprd is too old for it in 1 pod (shop/old)",
-        "it is not tested with the daprd in 1 pod (shop/candidate)",
+        "daprd is too old for the lease in 1 pod (shop/old)",
+        "the lease is not tested with the version of daprd in 1 pod (shop/candidate)",
         "dapr.io/actors-disseminate-timeout is not between 10s and 30s in 1 pod (shop/patient)",
     ];
     assert_eq!(message_of(&facts, "actor-lease").unwrap(), expected.join("; note: "));
@@ -52,5 +52,5 @@ fn a_replica_is_named_while_one_of_its_sidecars_runs_with_a_withdrawn_lease() {
     let replica = &mut of(&mut facts, Role::Placement).replicas[1];
     (replica.pod.name, replica.metrics) = ("placement-1".into(), Ok(Metrics(format!("{gauge} 2"))));
     let message = message_of(&facts, "actor-lease").unwrap();
-    assert!(message.contains("run without it") && message.contains("the log of placement-1, and"), "{message}");
+    assert!(message.contains("run without a lease") && message.contains("the log of placement-1, and"), "{message}");
 }
