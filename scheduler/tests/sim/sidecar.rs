@@ -42,6 +42,8 @@ const LEADER_WAIT_TIMEOUT: Duration = Duration::from_secs(15);
 pub struct Sidecar {
     wire: Wire,
     hosts: Mutex<Vec<String>>,
+    /// The address of the replica that has sent `hosts`.
+    sender: Mutex<String>,
     /// Each open stream has a clone.
     streams: Arc<()>,
     reloads: AtomicUsize,
@@ -87,7 +89,8 @@ impl Sidecar {
     pub fn start(world: &Arc<World>, number: usize) -> Arc<Self> {
         let wire =
             Wire { world: world.clone(), from: Process::new(100 + number, String::new()), keepalive: ms(15_000) };
-        let sidecar = Arc::new(Self { wire, hosts: Mutex::default(), streams: Arc::default(), reloads: 0.into() });
+        let (hosts, sender, streams, reloads) = Default::default();
+        let sidecar = Arc::new(Self { wire, hosts, sender, streams, reloads });
         world.spawn(sidecar.clone().run());
         sidecar
     }
@@ -97,13 +100,15 @@ impl Sidecar {
         self.reloads.load(Ordering::Relaxed)
     }
 
-    /// Whether it has all its streams to exactly these replicas, or to one of them if that is what it should have.
+    /// Whether it has all its streams to exactly these replicas, or to one of them if that is what it should have. One
+    /// of them must also send its lists, or the sidecar will reconnect when it notices that its sender is gone.
     pub fn is_connected_to(&self, replicas: &[Arc<Process>]) -> bool {
         let hosts = self.hosts.lock();
         let wanted = if self.wire.world.has_one_replica_per_sidecar() { 1 } else { replicas.len() };
         let listed = replicas.iter().filter(|replica| hosts.contains(&replica.address)).count();
         let has_all = hosts.len() == wanted && listed == wanted;
-        has_all && Arc::strong_count(&self.streams) - 1 == STREAMS_PER_HOST * hosts.len()
+        let has_sender = replicas.iter().any(|replica| replica.address == *self.sender.lock());
+        has_all && has_sender && Arc::strong_count(&self.streams) - 1 == STREAMS_PER_HOST * hosts.len()
     }
 
     /// A request that comes from the address of this sidecar's pod.
@@ -146,6 +151,7 @@ impl Sidecar {
                 && let Ok(mut lists) = self.wire.open(&to, mpsc::channel::<()>(1).1, watch).await
                 && let Some(WatchHostsResponse { hosts }) = lists.recv().await
             {
+                self.sender.lock().clone_from(&to.address);
                 return (hosts.into_iter().map(|host| host.address).collect(), lists);
             }
             sleep(ms(1000)).await;
