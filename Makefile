@@ -53,8 +53,10 @@ SHUFFLE ?=
 # a test's subject as inputs. SHARD=2/4 runs the second of four parts.
 RESUME ?=
 SHARD ?=
+RESUMING = $(filter-out 0 no No NO false False FALSE off,$(RESUME))
 SELECTION = $(addprefix --only ,$(ONLY)) $(addprefix --shuffle ,$(SHUFFLE)) $(addprefix --shard ,$(SHARD)) \
-	$(if $(filter-out 0 no No NO false False FALSE off,$(RESUME)),--resume) $(if $(filter strict,$(RESUME)),--strict)
+	$(if $(RESUMING),--resume) $(if $(filter strict,$(RESUME)),--strict)
+$(if $(filter-out 1 strict,$(RESUMING)),$(warning RESUME=$(RESUME) is taken as RESUME=1; the values are 0, 1 and strict))
 
 # Seeds that a simulation plays: a number, or a range like 5000..6000. All are 10,000 of placement, 1,000 of the scheduler.
 SEEDS ?= all

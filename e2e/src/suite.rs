@@ -33,7 +33,7 @@ pub mod unit;
 use std::collections::BTreeSet;
 use std::os::unix::process::CommandExt;
 use std::process::{Command, ExitCode};
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result, ensure};
 use clap::Parser;
@@ -59,14 +59,21 @@ use self::unit::PROGRAM;
 use crate::args::{self, Arguments};
 
 const SPARED: &str = "they would change the local cluster, which `make stop` removes";
+/// The time at which the build of the tests began, in nanoseconds since 1970. The program may lack a later change of a file.
+const BUILD_TIME_VARIABLE: &str = "DAPRCP_BUILD_TIME";
 
 /// Builds the program with the tests, and continues as that one with the same arguments.
 pub fn start() -> Result<bool> {
+    let build_time = UNIX_EPOCH.elapsed()?.as_nanos().to_string();
     let built = test_programs::build(&["--test", PROGRAM])?;
     let program = built.iter().find(|program| program.target == PROGRAM).context("cargo has built no tests")?;
     let mut tests = Command::new(&program.path);
     tests.args(std::env::args_os().skip(1)).env(ELAPSED_VARIABLE, progress::elapsed().as_secs().to_string());
-    Err(tests.exec()).context("start the tests")
+    Err(tests.env(BUILD_TIME_VARIABLE, build_time).exec()).context("start the tests")
+}
+
+fn build_time() -> Option<SystemTime> {
+    Some(UNIX_EPOCH + Duration::from_nanos(std::env::var(BUILD_TIME_VARIABLE).ok()?.parse().ok()?))
 }
 
 /// The `main` of that program.
@@ -100,7 +107,7 @@ struct Call<'a> {
 
 impl<'a> Call<'a> {
     fn new(all: &'a [Test], options: &'a Options) -> Result<Self> {
-        let read_at = Some(SystemTime::now());
+        let read_at = Some(build_time().unwrap_or_else(SystemTime::now));
         let (selected, snapshot) = (plan::select(all, options)?, Snapshot::of(ours::workspace()));
         let settings = snapshot.is_some().then(|| snapshot::settings(&options.up));
         let snapshot = snapshot.unwrap_or_default();
@@ -192,6 +199,10 @@ impl<'a> Call<'a> {
             ensure!(
                 count == 0,
                 "a release accepts no results from earlier code, and the record has {count}: run `{command} RESUME=strict`"
+            );
+            let (passed, all) = (table.count(Verdict::Passed), own.len());
+            println!(
+                "By the record, {passed} of the {all} end-to-end tests of `{command}` have passed on these files."
             );
         }
         Ok(())

@@ -69,7 +69,7 @@ impl Sources {
     pub fn read(snapshot: &Snapshot) -> Result<Self> {
         let (mut scenarios, mut named_pages) = (BTreeMap::new(), Vec::new());
         for file in snapshot.files().filter(|file| matches("*.rs", file)) {
-            let text = String::from_utf8_lossy(&fs::read(workspace().join(file))?).into_owned();
+            let text = String::from_utf8_lossy(&fs::read(workspace().join(file)).unwrap_or_default()).into_owned();
             named_pages.extend(text.split('"').filter_map(page_pattern).map(|page| (file.to_owned(), page)));
             if file.starts_with("e2e/tests/") {
                 scenarios.insert(file.to_owned(), text);
@@ -115,6 +115,8 @@ impl Sources {
             .then(Relevance::Irrelevant, MANUAL.into_iter().chain(LINTS))
             .then(Relevance::Input, own)
             .then(Relevance::Input, below(subjects.iter().copied().filter(|_| runs_unit_tests), "tests/*"))
+            // These files list the tests and their order, so each new file of tests changes them.
+            .then(Relevance::Indirect, groups.clone().chain(["e2e/tests/main"]).map(|module| format!("{module}.rs")))
             .then(Relevance::Irrelevant, below(self.packages.folders(), "tests/*.rs"))
             // The files of a folder in `e2e/tests` share its manifests and other data.
             .then(Relevance::Input, below(groups, "*"))

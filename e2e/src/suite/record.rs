@@ -41,7 +41,13 @@ fn read(folder: &Path) -> Option<ResultTable> {
 fn find(kind: &str, code: &Code, cache: &Cache) -> (ResultTable, Option<PathBuf>) {
     let stored = folders(kind, cache).into_iter().filter_map(|folder| Some((read(&folder)?, Some(folder))));
     let mut stored = stored.filter(|_| code.settings.is_some());
-    stored.find(|(table, _)| table.settings == code.settings).unwrap_or_default()
+    stored.find(|(table, _)| table.settings == code.settings).unwrap_or_else(|| {
+        let [latest, _] = folders(kind, cache);
+        if code.settings.is_some() && latest.exists() {
+            println!("The record in {} is damaged, or from a run with other flags or variables.", latest.display());
+        }
+        Default::default()
+    })
 }
 
 /// Returns the stored results as they hold for this code, and changes no file.

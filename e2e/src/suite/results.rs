@@ -48,7 +48,7 @@ pub struct Code {
     /// The hash of the flags and variables. `None` if the files are unknown, so that no result can be kept.
     pub settings: Option<u64>,
     pub snapshot: Snapshot,
-    /// The time just before the snapshot was taken.
+    /// The time before which nothing had read the files, neither the compiler nor the snapshot.
     pub read_at: Option<SystemTime>,
     /// The inputs of every test that exists, by its name.
     pub inputs: BTreeMap<String, Inputs>,

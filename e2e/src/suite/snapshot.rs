@@ -1,21 +1,22 @@
 //! Identifies the files and the settings on which a test has run.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ffi::OsStr;
 use std::fs;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
+use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Command;
 use std::time::SystemTime;
 
 use cluster::options::Up;
-use programs::command::output;
 use serde::{Deserialize, Serialize};
 
 use crate::compat::pages;
 
 /// The variables that change the tested programs, or how thoroughly they are tested.
-const VARIABLES: [&str; 14] = [
+const VARIABLES: [&str; 15] = [
     "DAPRCP_CASES",
     "DAPRCP_PROFILE",
     "DAPRCP_PROGRAMS",
@@ -24,6 +25,7 @@ const VARIABLES: [&str; 14] = [
     "DAPRCP_ROLLOUTS",
     "DAPRCP_PULL",
     "DAPRCP_MIRROR",
+    "HELM",
     "PROPTEST_CASES",
     "PROPTEST_RNG_SEED",
     "RUSTFLAGS",
@@ -34,7 +36,7 @@ const VARIABLES: [&str; 14] = [
 
 /// Ends the name of a page's second entry in a snapshot, which ignores the page's prose.
 pub const CODE_BLOCKS: &str = " (code blocks)";
-/// Stands for the hash of a file whose contents are not known.
+/// Stands for the hash of a file whose contents are not known. Such a file always counts as changed.
 const UNKNOWN: u64 = u64::MAX;
 
 fn hash(value: impl Hash) -> u64 {
@@ -55,14 +57,21 @@ impl Snapshot {
     /// are left out. Returns `None` without git.
     pub fn of(repository: &Path) -> Option<Self> {
         let list = |flags: &[&str]| {
-            output(Command::new("git").args(["ls-files", "-z"]).args(flags).current_dir(repository)).ok()
+            let listed =
+                Command::new("git").args(["ls-files", "-z"]).args(flags).current_dir(repository).output().ok()?;
+            listed.status.success().then_some(listed.stdout)
         };
-        let (names, mut files) = (list(&[])? + &list(&["--others", "--exclude-standard", "*/*"])?, BTreeMap::new());
-        for name in names.split('\0') {
-            let path = repository.join(name);
-            let (Ok(contents), Ok(metadata)) = (fs::read(&path), path.metadata()) else { continue };
+        let names = [list(&[])?, list(&["--others", "--exclude-standard", "*/*"])?].concat();
+        let mut files = BTreeMap::new();
+        for name in names.split(|byte| *byte == 0).filter(|name| !name.is_empty()) {
+            let (path, name) = (repository.join(OsStr::from_bytes(name)), String::from_utf8_lossy(name).into_owned());
+            let (Ok(contents), Ok(metadata)) = (fs::read(&path), path.metadata()) else {
+                // Unless the file was deleted, it is for example a link to a folder, or another repository.
+                files.extend(path.symlink_metadata().is_ok().then_some((name, UNKNOWN)));
+                continue;
+            };
             let is_executable = metadata.permissions().mode() & 0o100 != 0;
-            files.insert(name.to_owned(), hash((&contents, is_executable)));
+            files.insert(name.clone(), hash((&contents, is_executable)));
             if path.extension().is_some_and(|extension| extension == "md") {
                 let text = String::from_utf8_lossy(&contents);
                 files.insert(format!("{name}{CODE_BLOCKS}"), hash(pages::without_prose(&text)));
@@ -96,12 +105,16 @@ impl Snapshot {
 
     /// The files that were added, changed or removed since an earlier snapshot.
     pub fn changes_since<'a>(&'a self, earlier: &'a Self) -> BTreeSet<&'a str> {
-        self.files().chain(earlier.files()).filter(|file| self.0.get(*file) != earlier.0.get(*file)).collect()
+        let is_same =
+            |file: &str| self.0.get(file).is_some_and(|hash| *hash != UNKNOWN && earlier.0.get(file) == Some(hash));
+        self.files().chain(earlier.files()).filter(|file| !is_same(file)).collect()
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use programs::command::output;
+
     use super::*;
 
     #[test]
@@ -119,6 +132,10 @@ mod tests {
             ("echo Prose. >>src/a.md", "src/a.md"),
             ("sed -i s/ls/pwd/ src/a.md", "src/a.md, src/a.md (code blocks)"),
             ("sed -i '1i <!-- Not run by a test: why -->' src/a.md", "src/a.md, src/a.md (code blocks)"),
+            (r"echo one >src/$(printf 'caf\351')", "src/caf\u{fffd}"),
+            ("ln -s nowhere src/link", "src/link"),
+            ("true", "src/link"),
+            ("rm src/link; git init src/other", "src/link, src/other/"),
         ] {
             let before = Snapshot::of(folder.path()).unwrap();
             run(script);

@@ -52,6 +52,8 @@ fn a_test_depends_on_its_file_on_what_that_imports_and_on_their_data() {
         ("e2e/tests/installation/compat_gitops/umbrella.rs", Input),
         ("e2e/tests/plugin/compat_check.rs", Input),
         ("e2e/tests/installation/new.yaml", Input),
+        ("e2e/tests/main.rs", Indirect),
+        ("e2e/tests/installation.rs", Indirect),
         ("e2e/tests/installation/compat_rights.rs", Irrelevant),
         ("e2e/tests/plugin/compat_stat.rs", Irrelevant),
         ("e2e/tests/resources/mistakes/wrong.yaml", Irrelevant),
