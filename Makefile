@@ -157,7 +157,7 @@ robustness: prerequisites ## The real scheduler and placement under overlapping 
 bench: bench-placement bench-sentry bench-operator bench-injector bench-scheduler ## The benchmarks of the five services
 
 .PHONY: bench-fleet
-bench-fleet: ## The whole control plane beside upstream's, with up to 3,000 sidecars; draws docs/memory.svg (90 minutes)
+bench-fleet: ## The whole control plane beside upstream's, with up to 3,000 sidecars; draws docs/memory.svg (an hour)
 	$(BENCH) fleet --picture docs/memory.svg
 
 .PHONY: bench-placement
