@@ -91,7 +91,7 @@ fn rows<'a>(page: &'a str, heading: &str) -> Vec<&'a str> {
 fn the_figures_of_the_readme_are_rows_of_the_benchmarks() {
     let (readme, source) = (read("README.md"), read("docs/performance.md"));
     let figures = rows(&readme, "## Performance");
-    assert!(!figures.is_empty(), "the README has no figures");
+    assert_eq!(figures.len(), 4, "{figures:?}");
     for figure in figures {
         assert!(source.lines().any(|row| row == figure), "docs/performance.md has no row {figure}");
     }
