@@ -33,6 +33,8 @@ const ROLE_TIMEOUT: Duration = Duration::from_secs(20);
 const NAMESPACE_TIMEOUT: Duration = Duration::from_secs(20);
 /// Time limit for a pod to be created, and for the Event about it.
 const EVENT_TIMEOUT: Duration = Duration::from_secs(30);
+/// Time limit for the injector to have time for a workload.
+const WARNING_TIMEOUT: Duration = Duration::from_secs(20);
 
 async fn create(access: &Access, user: Option<&str>, pod: &Value) -> Result<(Answer, Pod)> {
     let answer = create_in_dry_run(access, user, pod).await?;
@@ -113,11 +115,16 @@ async fn the_controller_of_a_pod_without_a_sidecar_gets_an_event_with_the_reason
     .await
 }
 
-/// Creates a workload in a dry run, and returns the warnings for its user.
+/// Creates a workload in a dry run, and returns the warnings for its user. It repeats that while there are none,
+/// because a busy injector skips them.
 async fn warnings_about(access: &Access, workload: &Value) -> Result<String> {
     let [version, kind] = ["apiVersion", "kind"].map(|field| workload[field].as_str().unwrap_or_default());
     let url = format!("/apis/{version}/namespaces/{NAMESPACE}/{}s?dryRun=All", kind.to_lowercase());
-    let answer = access.raw("POST", &url, &[], Some(workload)).await?;
+    let answer = wait_for(&format!("the {kind} gets a warning"), WARNING_TIMEOUT, async || {
+        let answer = access.raw("POST", &url, &[], Some(workload)).await?;
+        Ok((answer.status != 201 || !answer.warnings.is_empty()).then_some(answer))
+    })
+    .await?;
     ensure!(answer.status == 201, "the {kind} was refused with {}: {}", answer.status, answer.body);
     Ok(answer.warnings.join("\n"))
 }

@@ -69,9 +69,14 @@ async fn warnings_name_them(trial: &Trial) -> Result<()> {
 async fn warnings_tell_nothing_that_the_user_may_not_read(trial: &Trial) -> Result<()> {
     kubectl(trial, &["create", "role", "author", "--verb=get,create", "--resource", KINDS])?;
     kubectl(trial, &["create", "rolebinding", "author", "--role=author", "--user=author"])?;
-    let as_author = async || apply(trial, WRONG, &["--dry-run=server", "--as=author"]).map(Some);
-    let warnings = wait_for("the author may apply", TIMEOUT, as_author).await?;
-    ensure!(warnings.contains("state.reddis") && !warnings.contains("in namespace"), "{warnings}");
+    // A busy injector skips its warnings. So this can take several attempts, and none of them may tell too much.
+    let mut told = String::new();
+    wait_for("the author is warned about the type", TIMEOUT, async || {
+        told += &apply(trial, WRONG, &["--dry-run=server", "--as=author"])?;
+        Ok(told.contains("state.reddis").then_some(()))
+    })
+    .await?;
+    ensure!(!told.contains("in namespace"), "{told}");
     Ok(())
 }
 
