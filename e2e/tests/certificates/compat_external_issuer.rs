@@ -176,7 +176,7 @@ async fn outage(trial: &Trial, before: &Bundle) -> Result<Bundle> {
 
 /// Calls to a replaced pod may fail, because DNS still names it. The caller itself is restarted last.
 async fn restart_all(trial: &Trial) -> Result<()> {
-    check_says(trial, "sidecar-roots", "warning", &["it ends in", "kubectl dapr restart"]).await?;
+    check_says(trial, "sidecar-roots", "warning", &["that root stops working in", "kubectl dapr restart"]).await?;
     let caller = Caller::of(trial.access.clone()).await?;
     caller.works().await?;
     let printed = restart(trial, &["--all-namespaces", "--selector=app!=order-processor"], 0).await?;
