@@ -33,7 +33,7 @@ const ROLE_TIMEOUT: Duration = Duration::from_secs(20);
 const NAMESPACE_TIMEOUT: Duration = Duration::from_secs(20);
 /// Time limit for a pod to be created, and for the Event about it.
 const EVENT_TIMEOUT: Duration = Duration::from_secs(30);
-/// Time limit for the injector to have time for a workload.
+/// Time limit for a warning about a workload. The injector skips its warnings while it is busy.
 const WARNING_TIMEOUT: Duration = Duration::from_secs(20);
 
 async fn create(access: &Access, user: Option<&str>, pod: &Value) -> Result<(Answer, Pod)> {
@@ -115,8 +115,8 @@ async fn the_controller_of_a_pod_without_a_sidecar_gets_an_event_with_the_reason
     .await
 }
 
-/// Creates a workload in a dry run, and returns the warnings for its user. It repeats that while there are none,
-/// because a busy injector skips them.
+/// Creates a workload in a dry run, and returns the warnings for its user. The dry run is repeated until it gets
+/// a warning or is refused.
 async fn warnings_about(access: &Access, workload: &Value) -> Result<String> {
     let [version, kind] = ["apiVersion", "kind"].map(|field| workload[field].as_str().unwrap_or_default());
     let url = format!("/apis/{version}/namespaces/{NAMESPACE}/{}s?dryRun=All", kind.to_lowercase());
