@@ -17,14 +17,14 @@ const AT_ONCE: usize = 16;
 /// the API server.
 pub const PAUSE: Duration = Duration::from_millis(100);
 
-/// Verifies the controllers of pods that ask for the containers of Components, with a limit on concurrent lookups.
+/// Verifies the controllers of pods, with a limit on concurrent lookups.
 pub struct Owners {
     client: Client,
     permits: Permits,
 }
 
-/// Why a controller could not be verified. This may only be logged: in a response, it would reveal which controllers
-/// exist.
+/// Why a controller could not be verified. The text may only be logged. `Missing` is the same for a wrong name and a
+/// wrong UID, so that no response reveals which controllers exist.
 #[derive(Debug, thiserror::Error)]
 pub enum LookupError {
     #[error("no controller has this name and UID")]

@@ -32,7 +32,7 @@ use crate::core::{Advice, Denial, Installation, Outcome, Ownership, ReviewContex
 use crate::events::Notices;
 use crate::large_answers::LargeAnswers;
 use crate::metrics::{Metrics, Reason};
-use crate::owners::Owners;
+use crate::owners::{LookupError, Owners};
 use crate::permits::Waiter;
 use crate::status::BadRequest;
 
@@ -195,17 +195,17 @@ impl Webhook {
         response
     }
 
-    /// Reviews a pod. The review is repeated once the pod's controller is verified, and again with permission for a
-    /// large patch, if the previous attempt asked for that.
+    /// Reviews a pod. The review is repeated once the pod's controller was looked up, and again with permission for
+    /// a large patch, if the previous attempt asked for that.
     async fn mutate(self: &Arc<Self>, body: &Bytes, address: IpAddr, deadline: Instant) -> Bytes {
         let mut ownership = Ownership::Unverified;
         let mut reviewed = self.in_context(ownership, false, |context| review(body, context));
         let waiter = |namespace| Waiter { address, namespace, bytes: body.len(), deadline };
         let unverified = reviewed.unverified.take();
-        if let Some(controller) = &unverified
-            && self.is_verified(controller, waiter(&controller.namespace)).await
-        {
-            ownership = Ownership::Verified;
+        if let Some(controller) = &unverified {
+            ownership = self.ownership(controller, waiter(&controller.namespace)).await;
+        }
+        if ownership != Ownership::Unverified {
             reviewed = self.in_context(ownership, false, |context| review(body, context));
         }
         if let Outcome::Denied(Denial::Busy { patch }) = reviewed.outcome {
@@ -219,13 +219,13 @@ impl Webhook {
         self.finish(&reviewed, address).into()
     }
 
-    async fn is_verified(&self, controller: &Controller, waiter: Waiter<'_>) -> bool {
-        let Err(error) = self.owners.verify(controller, waiter).await else { return true };
+    async fn ownership(&self, controller: &Controller, waiter: Waiter<'_>) -> Ownership {
+        let Err(error) = self.owners.verify(controller, waiter).await else { return Ownership::Verified };
         if let Some(left_out) = self.log_limiter.next(waiter.address) {
             let Controller { kind, namespace, name, .. } = controller;
             tracing::warn!(%error, namespace, kind, name, left_out, "controller of a pod cannot be verified");
         }
-        false
+        if matches!(error, LookupError::Missing) { Ownership::Missing } else { Ownership::Unverified }
     }
 
     async fn advise(self: &Arc<Self>, body: &Bytes) -> Vec<u8> {

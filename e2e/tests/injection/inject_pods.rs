@@ -21,6 +21,7 @@ e2e::tests! {
         the_user_who_applies_a_workload_of_any_kind_gets_warnings_about_its_pods,
         a_controller_manager_without_accounts_for_its_controllers_has_sidecars_injected,
         the_annotations_of_a_namespace_are_defaults_of_the_pods_in_it,
+        only_the_pod_of_a_controller_that_exists_gets_the_default_variables,
         only_the_pod_of_a_controller_that_exists_gets_the_containers_of_components,
         a_pod_without_annotations_for_resources_gets_those_in_the_users_values,
         the_users_annotations_take_effect_on_the_sidecar_of_order_service,
@@ -180,6 +181,28 @@ async fn the_annotations_of_a_namespace_are_defaults_of_the_pods_in_it() -> Resu
             Ok(Some(()))
         })
         .await
+    })
+    .await
+}
+
+async fn only_the_pod_of_a_controller_that_exists_gets_the_default_variables() -> Result<()> {
+    with_namespace("variables", async |trial| {
+        trial.cluster.kubectl(&["annotate", "namespace", trial.namespace, "dapr.io/env=PROXY=gate"])?;
+        let has_default = |pod: &Pod| {
+            sidecar(pod).into_iter().flat_map(|daprd| daprd.env.iter().flatten()).any(|it| it.name == "PROXY")
+        };
+        let (bare, mut pod) = (probe_pod("bare"), probe_pod("owned"));
+        pod["metadata"]["ownerReferences"] = trial.idle_controller("apps/v1", "ReplicaSet").await?;
+        wait_for("the pod of a ReplicaSet gets the variable", NAMESPACE_TIMEOUT, async || {
+            Ok(has_default(&trial.dry_run_pod(&pod).await?).then_some(()))
+        })
+        .await?;
+        pod["metadata"]["ownerReferences"][0]["uid"] = "00000000-0000-4000-8000-000000000000".into();
+        for unverified in [&pod, &bare] {
+            let created = trial.dry_run_pod(unverified).await?;
+            ensure!(has_sidecar(&created) && !has_default(&created), "{:?}", sidecar(&created));
+        }
+        Ok(())
     })
     .await
 }

@@ -5,7 +5,7 @@
 //!
 //! 1. [`request`] has the fields of the review, [`pod`] those of the pod. [`allowed_users`] checks the user.
 //! 2. [`defaults`] adds missing annotations, [`options`] reads all of them, and [`checks`] finds problems with them.
-//! 3. [`controller`] names the owner that must be verified for the containers of Components, and [`size`] limits the patch.
+//! 3. [`controller`] names the owner that must be verified for some pods, and [`size`] limits the patch.
 //! 4. [`plan`] decides what the pod gets. [`sidecar`], [`flags`], [`volumes`] and [`components`] create the parts.
 //! 5. [`patch`] converts the plan into a JSON patch, and [`answer`] has the format of the response.
 //!

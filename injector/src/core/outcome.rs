@@ -93,6 +93,12 @@ pub enum Denial {
          read"
     )]
     UnverifiedOwner,
+    /// The pod would get default variables, but the API server did not say whether its controller exists.
+    #[error(
+        "the default of dapr.io/env cannot be applied: the pod's controller owner could not be verified; the \
+         injector's log tells why"
+    )]
+    FailedLookup,
     #[error("the injector is busy with other large patches, and the pod needs one of up to {patch} bytes; try again")]
     Busy { patch: usize },
     /// The app id is invalid.
@@ -110,7 +116,7 @@ impl Denial {
             Self::TooLarge(_) => "too_large",
             Self::NoTrustAnchors => "no_trust_anchors",
             Self::UnknownComponents { .. } => "unknown_components",
-            Self::UnverifiedOwner => "unverified_owner",
+            Self::UnverifiedOwner | Self::FailedLookup => "unverified_owner",
             Self::Busy { .. } => "busy",
             Self::AppId(_) => "app_id",
         }
@@ -118,6 +124,6 @@ impl Denial {
 
     /// Whether the control plane caused the refusal, not the pod.
     pub fn is_ours(&self) -> bool {
-        matches!(self, Self::NoTrustAnchors | Self::UnknownComponents { .. } | Self::Busy { .. })
+        matches!(self, Self::NoTrustAnchors | Self::UnknownComponents { .. } | Self::FailedLookup | Self::Busy { .. })
     }
 }

@@ -9,7 +9,7 @@
 
 use serde_json::value::RawValue;
 
-use super::annotations::{CONFIG, ENABLED, INJECT_COMPONENTS, SKIPPED};
+use super::annotations::{CONFIG, ENABLED, ENV, INJECT_COMPONENTS, SKIPPED};
 use super::answer::{Answer, Response};
 use super::app_id::{self, SidecarAppId};
 use super::checks::{check_pod, token_of_sidecar};
@@ -44,7 +44,7 @@ pub struct Reviewed {
     pub findings: Vec<PodFinding>,
     /// Event for the pod's controller.
     pub notice: Option<Notice>,
-    /// Set if the pod asks for the containers of Components, and would get them once this controller is verified.
+    /// Set if the pod gets the containers of Components or default variables once this controller is verified.
     pub unverified: Option<Controller>,
     pub namespace: String,
     /// The pod's app id, for metrics and logs. Empty if it is invalid, or if the review ended before it was read.
@@ -141,16 +141,27 @@ fn inject(mut pod: Pod, request: &Request<'_>, context: &ReviewContext<'_>) -> R
     }
     let app_id = SidecarAppId::of(&pod)?;
     let defaults = Defaults::new(context.cluster.defaults_of(namespace), &context.installation.annotation_defaults);
-    let [has_config, asks_itself] = [CONFIG.key, INJECT_COMPONENTS.key].map(|key| pod.annotation(key).is_some());
+    let [has_config, has_env, asks_itself] =
+        [CONFIG.key, ENV.key, INJECT_COMPONENTS.key].map(|key| pod.annotation(key).is_some());
     defaults.fill(&mut pod);
+    let is_preview = is_preview(request, &pod);
+    let may_be_forged = matches!(context.ownership, Ownership::Unverified | Ownership::Missing);
+    // Default variables may be credentials. They are removed before anything reads them, so that no part of the answer
+    // depends on them.
+    let lacks_env = (may_be_forged || is_preview)
+        && !has_env
+        && pod.metadata.annotations.remove(ENV.key).is_some_and(|list| !list.is_empty());
+    let awaits_env = lacks_env && !is_preview && context.ownership == Ownership::Unverified;
     let options = Options::of(&pod);
-    let is_unverified = options.components.inject && context.ownership == Ownership::Unverified;
-    let unverified = request.object.filter(|_| is_unverified).and_then(|pod| Controller::of(namespace, pod));
-    // Without a verified controller the pod is rejected, with two exceptions that get only the sidecar and a warning.
-    // One is a preview, whose rejection would block `kubectl dapr restart`. The other is a pod without a controller
-    // that has the annotation only from a default, which would otherwise reject every bare pod.
-    if is_unverified && !is_preview(request, &pod) && (asks_itself || unverified.is_some()) {
-        return Ok(Decision { unverified, ..Denial::UnverifiedOwner.into() });
+    let is_unverified = options.components.inject && may_be_forged;
+    let unverified =
+        request.object.filter(|_| is_unverified || awaits_env).and_then(|pod| Controller::of(namespace, pod));
+    // A pod that needs a verified controller is rejected without one, with two exceptions that get only the sidecar and
+    // a warning. One is a preview, whose rejection would block `kubectl dapr restart`. The other is a pod without a
+    // controller that needs one only because of a default, which would otherwise reject every bare pod.
+    if !is_preview && (is_unverified && asks_itself || unverified.is_some()) {
+        let denial = if is_unverified { Denial::UnverifiedOwner } else { Denial::FailedLookup };
+        return Ok(Decision { unverified, ..denial.into() });
     }
     let pod_context = PodContext {
         installation: context.installation,
@@ -169,7 +180,7 @@ fn inject(mut pod: Pod, request: &Request<'_>, context: &ReviewContext<'_>) -> R
     findings.retain(|found| !matches!(found.problem, Problem::Unused { .. }) || !defaults.has(&found.place));
     findings.retain(|found| !context.installation.annotation_flags.contains_key(&found.place));
     findings.extend_from_slice(defaults.findings());
-    findings.extend(is_unverified.then(without_components));
+    findings.extend(is_unverified.then(without_components).into_iter().chain(lacks_env.then(without_env)));
     let injection = plan(&pod, app_id, &options, &pod_context, &mut findings);
     let mut patch = patch(&pod, &injection);
     // If `dapr.io/config` comes from a default, write it into the pod, because sentry and the operator read it there.
@@ -196,6 +207,11 @@ fn components<'a>(namespace: &str, context: &ReviewContext<'a>) -> Result<&'a [C
 fn without_components() -> PodFinding {
     let what = format!("verified {KIND_NAMES} that owns the pod");
     PodFinding::new(INJECT_COMPONENTS.key, Problem::Missing { what }, Effect::Ignored)
+}
+
+fn without_env() -> PodFinding {
+    let what = format!("its default is only for the pods of a verified {KIND_NAMES}, and not for previews");
+    PodFinding::new(ENV.key, Problem::Conflict { what }, Effect::Ignored)
 }
 
 /// The error's message, truncated. Errors of the JSON parser quote the input, which may have megabytes.

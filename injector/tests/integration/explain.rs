@@ -62,6 +62,14 @@ fn a_pod_gets_the_containers_of_components_only_if_it_names_a_controller() {
 }
 
 #[test]
+fn a_bare_pod_gets_a_warning_instead_of_the_default_variables() {
+    let report = explain(&["-f", &file("variables.yaml")]).unwrap().to_string();
+    let of_workload = |text: &str| (text.contains("value: gate.example"), text.contains("# - dapr.io/env: "));
+    let found: Vec<_> = report.split("---\n").skip(1).map(of_workload).collect();
+    assert_eq!(found, [(false, true), (true, false), (true, false)], "{report}");
+}
+
+#[test]
 fn values_of_the_installation_and_annotations_of_namespaces_count() {
     let by_default = explain(&["-f", &file("defaults.yaml")]).unwrap().to_string();
     assert!(by_default.contains(" --log-level debug ") && by_default.contains(" --enable-mtls"), "{by_default}");

@@ -1,4 +1,5 @@
-//! Only a pod whose controller exists gets the containers of Components, so that a forged review cannot read them.
+//! Only a pod whose controller exists gets the containers of Components and the default of `dapr.io/env`, so that a
+//! forged review cannot read them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,6 +21,7 @@ use tokio::time::{Instant, sleep};
 use crate::support::{API_SERVER, anchors, chart_env, config, dapr_pod, names, post, take_patch, webhook};
 
 const ASKS: &str = "dapr.io/inject-pluggable-components";
+const ENV: &str = "dapr.io/env";
 const PASSWORD: &str = "hunter2";
 const HOSTILE: [u8; 4] = [10, 0, 7, 7];
 /// API version, kind and resource name of each kind of controller.
@@ -61,14 +63,26 @@ fn cluster_state() -> ClusterState {
 
 impl Rig {
     fn new() -> Self {
+        Self::with(&[], cluster_state())
+    }
+
+    /// One injector for each source of a default of `dapr.io/env`: the Namespace `bank`, and the installation.
+    fn with_default_env(value: &str) -> [Self; 2] {
+        let defaults = NamespaceDefaults::of(&json!({"metadata": {"annotations": {ENV: value}}})).unwrap();
+        let state = ClusterState { namespaces: Some([("bank".to_owned(), defaults)].into()), ..cluster_state() };
+        let flag = format!("--annotation-defaults={}", json!({ENV: format!("PROXY={PASSWORD}")}));
+        [Self::with(&[], state), Self::with(&[&flag], cluster_state())]
+    }
+
+    fn with(flags: &[&str], state: ClusterState) -> Self {
         let server = ApiServer::new();
         for (api_version, _, plural) in KINDS {
             server.serve(&format!("/{}/{api_version}", if api_version == "v1" { "api" } else { "apis" }), plural);
             server.put(plural, "bank", "web", &json!({"metadata": {"uid": "u-1"}}));
         }
         server.put("replicasets", "vault", "web", &json!({"metadata": {"uid": "u-2"}}));
-        let config = config(&chart_env(), &[]).unwrap();
-        let (mut webhook, _) = webhook(&config, anchors(&TestCa::new().root_pem()), cluster_state());
+        let config = config(&chart_env(), flags).unwrap();
+        let (mut webhook, _) = webhook(&config, anchors(&TestCa::new().root_pem()), state);
         Arc::get_mut(&mut webhook).unwrap().owners = Owners::new(server.client(), 1024);
         Self { webhook, server }
     }
@@ -138,6 +152,13 @@ fn not_asking(mut request: Value) -> Value {
 fn preview(mut request: Value) -> Value {
     request["object"]["metadata"]["annotations"]["sidecar-injector.dapr.io/preview"] = json!("true");
     (request["dryRun"], request["userInfo"]) = (json!(true), json!({"username": "jane"}));
+    request
+}
+
+/// The review of a Deployment with the pod of `request` as its template.
+fn of_deployment(mut request: Value) -> Value {
+    let template = request["object"].take();
+    request["object"] = json!({"kind": "Deployment", "metadata": {"name": "web"}, "spec": {"template": template}});
     request
 }
 
@@ -245,11 +266,69 @@ async fn other_pods_need_no_lookup() {
 #[tokio::test(start_paused = true)]
 async fn advice_is_the_same_whatever_components_a_namespace_has() {
     for namespace in ["bank", "vault", "large", "empty", "unknown"] {
-        let mut request = request(namespace, &Value::Null);
-        let template = request["object"].take();
-        request["object"] = json!({"kind": "Deployment", "metadata": {"name": "web"}, "spec": {"template": template}});
+        let request = of_deployment(request(namespace, &Value::Null));
         let response = Rig::new().post("/advise", HOSTILE, &request).await;
         assert_eq!(response, json!({"uid": "", "allowed": true, "patch": null}), "{namespace}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn default_variables_reach_only_the_pods_of_a_verified_controller() {
+    for rig in Rig::with_default_env(&format!("PROXY={PASSWORD}")) {
+        let owned = rig.admitted(&not_asking(real())).await;
+        let daprd = &owned["spec"]["containers"][1];
+        assert!(daprd["env"].as_array().unwrap().contains(&json!({"name": "PROXY", "value": PASSWORD})), "{daprd}");
+        let forged = forged().into_iter().filter(|request| request["namespace"] == "bank");
+        for other in forged.flat_map(|it| [preview(it.clone()), it]).chain([preview(real())]).map(not_asking) {
+            let response = rig.ask(&other).await;
+            assert!(!response.to_string().contains(PASSWORD), "{other}: {response}");
+            let warnings = response["warnings"].as_array().unwrap();
+            assert!(warnings.len() == 1 && warnings[0].as_str().unwrap().starts_with(ENV), "{warnings:?}");
+            // `kubectl dapr restart` compares these fields.
+            let pod = rig.admitted(&other).await;
+            for field in ["image", "command", "args"] {
+                assert_eq!(pod["spec"]["containers"][1][field], daprd[field]);
+            }
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pod_is_refused_rather_than_started_without_its_default_variables_while_the_api_server_fails() {
+    for rig in Rig::with_default_env(&format!("PROXY={PASSWORD}")) {
+        for fault in [Fault::Status(403), Fault::Status(500), Fault::HangUp, Fault::Silence] {
+            rig.server.fail(move |_| Some(fault));
+            let response = rig.ask(&not_asking(real())).await;
+            assert_eq!((&response["allowed"], &response["patch"]), (&json!(false), &Value::Null), "{fault:?}");
+            assert!(response["status"]["message"].as_str().unwrap().contains(ENV), "{response}");
+            rig.admitted(&preview(not_asking(real()))).await;
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pod_with_variables_of_its_own_needs_no_controller() {
+    for rig in Rig::with_default_env(&format!("PROXY={PASSWORD}")) {
+        for mut request in [real(), request("bank", &Value::Null)].map(not_asking) {
+            request["object"]["metadata"]["annotations"][ENV] = json!("OWN=mine");
+            let response = rig.ask(&request).await;
+            assert!(response["warnings"].is_null() && response["patch"].to_string().contains("mine"), "{response}");
+            assert!(!response.to_string().contains(PASSWORD), "{response}");
+        }
+        assert_eq!(rig.server.asked().len(), 0);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_warning_repeats_default_variables() {
+    for (start, end, is_valid) in [("PROXY=", "", true), ("PROXY:", "", false), ("http://a:", "@b?c=d", false)] {
+        let [rig, _] = Rig::with_default_env(&format!("{start}{PASSWORD}{end}"));
+        let bare = not_asking(request("bank", &Value::Null));
+        let advice = rig.post("/advise", HOSTILE, &of_deployment(bare.clone())).await;
+        assert_eq!(advice["warnings"].is_null(), is_valid, "{advice}");
+        for response in [advice, rig.ask(&bare).await] {
+            assert!(!response.to_string().contains(PASSWORD), "{response}");
+        }
     }
 }
 

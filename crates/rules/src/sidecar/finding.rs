@@ -25,7 +25,7 @@ pub enum Problem {
     /// The value has the wrong type.
     #[error("{found} is not {wanted}")]
     Malformed {
-        /// The value, in quotes.
+        /// The value in quotes, or words for a value that must not be repeated.
         found: String,
         wanted: String,
     },

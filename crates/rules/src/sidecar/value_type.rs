@@ -196,19 +196,19 @@ fn addresses(list: &str) -> Option<(Problem, Effect)> {
     unusable.first().map(|address| (Problem::malformed(address, wanted), effect))
 }
 
+/// Checks a list of variables. The problem repeats nothing of the list, which may hold credentials. Only the first entry
+/// can be malformed, because any further one begins at a valid `NAME=`.
 fn variables(list: &str) -> Option<(Problem, Effect)> {
-    let parts = || env_list::parts(list).filter(|part| !part.is_empty());
-    let nameless = parts().find(|part| !part.contains('='));
-    if let Some(part) = nameless {
-        return Some((Problem::malformed(part, "NAME=value"), Effect::Ignored));
-    }
     let is_name = |name: &str| {
         let legal = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '-' | '.');
         !name.is_empty() && !name.starts_with(|c: char| c.is_ascii_digit()) && name.chars().all(legal)
     };
-    let mut names = parts().filter_map(|part| part.split_once('=')).map(|(name, _)| name);
-    let invalid = names.find(|name| !is_name(name))?;
-    Some((Problem::malformed(invalid, "a name of letters, digits, \"_\", \"-\" and \".\""), Effect::Fails))
+    let (found, wanted, effect) = match env_list::parts(list).find(|part| !part.is_empty())?.split_once('=') {
+        Some((name, _)) if is_name(name) => return None,
+        Some(_) => ("its first name", "a name of letters, digits, \"_\", \"-\" and \".\"", Effect::Fails),
+        None => ("its first entry", "NAME=value", Effect::Ignored),
+    };
+    Some((Problem::Malformed { found: found.into(), wanted: wanted.into() }, effect))
 }
 
 fn secrets(list: &str) -> Option<(Problem, Effect)> {
