@@ -23,14 +23,14 @@ use rules::{Finding, Inventory, Severity};
 use serde_json::json;
 pub use text::write_findings;
 
-use crate::core::output::exit_code;
 use crate::core::output::words::printable_json;
+use crate::core::output::{exit_code, mask};
 
 /// Runs the rules on the loaded objects, prints the findings and returns the exit code. The code is 2 if a file could
 /// not be read or rendered, 1 if a finding has at least the severity of `--fail-on`, and otherwise 0.
 pub fn report(args: &Args, loaded: &Loaded, out: &mut impl Write) -> io::Result<u8> {
     let inventories = || loaded.self_hosted.values().chain([&loaded.inventory]);
-    let mut findings: Vec<Finding> = inventories().flat_map(rules::analyze).collect();
+    let mut findings: Vec<Finding> = inventories().flat_map(mask::findings).collect();
     findings.retain(|finding| !args.suppress.contains(&finding.rule));
     findings.sort_by(|a, b| a.position.cmp(&b.position));
     let threshold = match args.fail_on {

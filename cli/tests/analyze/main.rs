@@ -159,3 +159,21 @@ fn explain_tells_a_rule_by_its_code_or_reason() {
     assert!(explain(&["dapr.io/app-port"]).out.starts_with("## Annotations\n"));
     assert_eq!(explain(&["DAPR0000"]).code, 2);
 }
+
+#[test]
+fn no_format_repeats_a_password_that_is_in_the_wrong_field() {
+    let url = format!("postgres://shop:Zq1#Zq2/Zq3?Zq4@Zq5{}@db/x", "z".repeat(100));
+    let keys = [("redisHost", "cache:6379"), ("enableTLS", "Zq1"), ("redisType", &url)];
+    let metadata = keys.map(|(name, value)| json!({"name": name, "value": value}));
+    let spec = json!({"type": "state.redis", "version": "v1", "initTimeout": "Host=db;Pwd=Zq1", "metadata": metadata});
+    let store = json!({"apiVersion": "dapr.io/v1alpha1", "kind": "Component", "metadata": {"name": "a"}, "spec": spec});
+    let annotations = json!({
+        "dapr.io/enabled": "true", "dapr.io/env": "PASSWORD Zq1", "dapr.io/env-from-secret": "DB=amqp://a:Zq1/Zq2@bus",
+    });
+    let metadata = json!({"name": "b", "annotations": annotations});
+    let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": {"containers": [{"name": "b"}]}});
+    for format in [&[][..], &["-o", "json"], &["-o", "yaml"], &["-o", "sarif"]] {
+        let out = analyze(&[&["-"], format].concat(), format!("{store}\n---\n{pod}").as_bytes()).out;
+        assert!(out.contains("enableTLS") && out.contains("amqp://a:***@bus") && !out.contains("Zq"), "{out}");
+    }
+}

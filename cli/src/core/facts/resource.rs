@@ -12,6 +12,7 @@ use super::object::typed;
 use super::pod::Pod;
 use super::seen::{Seen, Unseen};
 use super::workload::Workload;
+use crate::core::output::mask;
 use crate::core::output::view::{Block, Cell, Tone};
 use crate::core::output::words::{count, items, some, text};
 
@@ -153,7 +154,7 @@ impl Survey {
         pods.sort_by_cached_key(|pod| (pod.namespace.clone(), pod.app_id.clone(), pod.name.clone()));
         let mut resources: Vec<_> = inventory.objects().filter_map(Resource::read).collect();
         resources.sort();
-        let findings = rules::analyze(&inventory);
+        let findings = mask::findings(&inventory);
         let errors: Vec<_> = findings.iter().filter(|finding| finding.severity == Severity::Error).collect();
         let workloads = inventory.objects().filter_map(|object| Workload::read(object, &errors)).collect();
         Self { pods, workloads, resources, findings, gaps, inventory }
@@ -169,7 +170,7 @@ impl Survey {
     pub fn add_actor_types(&mut self, namespace: &str, app_id: &str, types: Vec<String>) {
         if !types.is_empty() {
             self.inventory.add_actor_types(namespace, app_id, types);
-            self.findings = rules::analyze(&self.inventory);
+            self.findings = mask::findings(&self.inventory);
         }
     }
 

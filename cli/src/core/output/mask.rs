@@ -4,11 +4,14 @@
 
 use std::sync::LazyLock;
 
-use regex::Regex;
+use regex::{Captures, Regex};
+use rules::{Finding, Inventory};
 
 /// Matches the end of a key that certainly names a credential, such as `password` or `client-secret`.
-const NAME: &str =
-    r"passw(?:or)?d|passphrase|pwd|\bpass|[\w-](?:secret|token)|(?:api|access|account|private|master|secret)[_-]?key";
+const NAME: &str = concat!(
+    r"passw(?:or)?d|passphrase|pwd|\bpass|[\w-](?:secret|token)|[?&](?:key|code)|",
+    r"(?:api|access|account|private|master|secret|shared|encryption)[_-]?key",
+);
 /// Matches words that may name a credential, but also occur in ordinary sentences. The patterns treat these more
 /// cautiously than `NAME`.
 const WORD: &str = r"secret|token|credentials?|signature|\bsig";
@@ -17,15 +20,29 @@ const QUOTED: &str =
     r#"(?:\w+\(|\[\]string|[bu])?(?:\\"(?:\\\\\\"|[^"])*"|"(?:\\.|[^"])*"|'(?:\\.|[^'])*'|\[[^\]]*\]\S*|\{[^}]*\}\S*)"#;
 /// The patterns of credentials. In each match, the first capture group is kept, as is the second if there is one, and
 /// the rest becomes `***`. `NAME`, `WORD`, `QUOTED` and `HOST` are placeholders that `PATTERNS` expands.
-const CREDENTIALS: [&str; 14] = [
-    // The password in a URL. It may contain almost any character, so it extends to the last `@`.
-    r#"(://[^\s:/@"]*:)[^\s"]*(@)"#,
-    r#"(://)[^\s:/@"]+(@)"#,
+const CREDENTIALS: [&str; 18] = [
+    // Whatever a parser rejects. A parser that stumbles over a special character of a password takes the pieces for a
+    // host, a port or an escape, so their form does not show what they are. Go quotes with `"`, and pgx with backticks.
+    concat!(
+        r"((?:\bpars(?:e|ing)|invalid (?:port|host|URL escape|character|database number|duration)) |ParseAddr\()",
+        r#"(?:\\"(?:\\\\\\"|[^"])*"|"(?:\\.|[^"])*"|`(?s:.*?)(`: |$))"#,
+    ),
+    r"(addr for network |invalid URL path: |unexpected option: )\S+",
+    // A host that DNS does not know, unless it has the form of `redis-master` or `db.shop`. With the password `a@b#c`,
+    // a driver looks up `b`.
+    r"(lookup )(?:[^\s:.-]+|\S*[^\sa-z0-9.:_-][^\s:]*)(: no such host|: i/o timeout| on \S+:53)",
+    // What follows the first colon of a URL, unless it is a port. The `@` may come after a space, or be cut off.
+    r#"(://[^\s:/?#"\[]*:)\d*[^\s\d/?#@"'`,;:.)\]>\\](?:[^@]*(?:@[^\s"]*)?(@)|[^\s"]*)"#,
+    // The password or token in a URL. It may contain almost any character, so it extends to the last `@`, or to the
+    // end of a shortened URL. pgx takes the part after a slash for the name of the database.
+    r#"(://(?:[^\s:/?#"]*:)?|\bdatabase=)[^\s"]*([@…])"#,
+    // In a list of settings with semicolons, a value may contain spaces.
+    r#"(?i)(;[\w -]*(?:NAME|WORD) ?=)[^"'{\n].*?(;[\w ]+=)"#,
     // A value after a key with `=`, `=>` or `->`, or after a quoted key with a colon, as in JSON.
     r#"(?i)((?:NAME|WORD)(?:(?:\\?["'])?\]?\s*(?:=>|->|=)|\\?["']\s*:)\s*)(?:QUOTED|\S+?([;&][\w ]+=|\s|$))"#,
     r"(?i)((?:NAME):\s*|(?:WORD):)(?:QUOTED|\S+)",
-    // After a word like "token: ", a plain lower-case word is taken for the rest of a sentence, and is not masked.
-    r"((?i:WORD): +)(?:QUOTED|[a-z]*[^\sa-z:]\S*)",
+    // After a word like "token: ", a plain word such as "Get" or "couldn't" is taken for the rest of a sentence.
+    r"((?i:WORD): +)(?:QUOTED|(?:[^\sa-zA-Z]|\S[a-z':,.]*[^\sa-z':,.])\S*)",
     r#"(?i)((?:NAME|WORD)["'], ?(?:["']?value["']?: ?)?)(?:QUOTED)"#,
     r"(?i)(--[\w-]*(?:NAME|WORD) )(?:QUOTED|\S+)",
     r"(?i)(<[\w-]*(?:NAME|WORD)>)[^<]+",
@@ -33,7 +50,7 @@ const CREDENTIALS: [&str; 14] = [
     r"((?i:bearer|authorization\W{1,5}\w+) )[\w.~+/=-]{8,}",
     // `user:password@host` without a URL scheme, as for MySQL and Redis, and `user/password@host:port` for Oracle. An
     // image with a digest does not match, because no host follows its `@`.
-    r#"((?:^|[\s"'=(\[])[\w.-]*:)/?[^\s/"][^\s"]*(@HOST)"#,
+    r#"((?:^|[\s"'=(\[])[\w.@-]*:)/?[^\s/"][^\s"]*(@HOST)"#,
     r#"((?:^|[\s"'=(\[])\w+/)\S+(@(?://)?[\w.-]+:\d{2,5}\b)"#,
     // Tokens with a recognizable format: JWTs, AWS access key IDs, and the tokens of Vault and OpenBao.
     r"()\b(?:eyJ[\w-]+\.[\w-]+\.[\w-]*|(?:AKIA|ASIA)[A-Z0-9]{16}|(?:hv[sb]|s)\.[\w-]{24,})",
@@ -61,25 +78,49 @@ static PATTERNS: LazyLock<[Regex; CREDENTIALS.len()]> = LazyLock::new(|| {
     CREDENTIALS.map(|pattern| Regex::new(&whole(pattern)).expect("the patterns are valid"))
 });
 
-/// Masks all matches of one pattern. The search resumes at the start of the second capture group, because that group
-/// may be the key of the next credential.
-fn hide(text: &str, pattern: &Regex) -> String {
-    let (mut masked, mut at) = (String::new(), 0);
-    while let Some((found, kept)) =
-        pattern.captures_at(text, at).and_then(|found| found.get(1).map(|kept| (found, kept)))
-    {
-        masked.extend([&text[at..kept.end()], "***"]);
-        at = found.get(2).map_or(kept.start() + found[0].len(), |rest| rest.start());
+/// Replaces all that any pattern finds with `***`. Each pattern sees the original text, because one mask could hide the
+/// key by which another pattern knows its credential.
+fn masked(text: &str) -> String {
+    let text: String = text.chars().take(SEARCHED).collect();
+    let mut is_hidden = vec![false; text.len()];
+    for pattern in PATTERNS.iter() {
+        let mut at = 0;
+        while let Some((found, kept)) =
+            pattern.captures_at(&text, at).and_then(|found| found.get(1).map(|kept| (found, kept)))
+        {
+            // The search resumes at the second capture group, which may be the key of the next credential.
+            at = found.get(2).map_or(kept.start() + found[0].len(), |rest| rest.start());
+            is_hidden[kept.end()..at].fill(true);
+        }
     }
-    masked + &text[at..]
+    let shown = text.char_indices().filter(|(at, _)| *at == 0 || !is_hidden[*at] || !is_hidden[at - 1]);
+    shown.map(|(at, c)| if is_hidden[at] { "***" } else { &text[at..at + c.len_utf8()] }).collect()
 }
 
 /// Prepares untrusted text for display: replaces each recognized credential with `***`, joins the text into one line,
 /// and truncates it to 500 characters.
 pub fn quote(text: &str) -> String {
-    let masked =
-        PATTERNS.iter().fold(text.chars().take(SEARCHED).collect(), |text: String, pattern| hide(&text, pattern));
-    masked.split_whitespace().collect::<Vec<_>>().join(" ").chars().take(LENGTH).collect()
+    masked(text).split_whitespace().collect::<Vec<_>>().join(" ").chars().take(LENGTH).collect()
+}
+
+/// Masks the password in the target of a call, which is an app ID or a URL, with or without its scheme.
+pub fn target(name: &str) -> String {
+    match name.split_once(':') {
+        None => name.into(),
+        Some((_, rest)) if rest.starts_with("//") => quote(name),
+        Some(_) => quote(&format!("://{name}")).replacen("://", "", 1),
+    }
+}
+
+/// Runs the rules, and masks the credentials in the values that their findings quote. The rules' own words are not
+/// searched, because they name fields such as `dapr.io/api-token-secret`.
+pub fn findings(inventory: &Inventory) -> Vec<Finding> {
+    static VALUE: LazyLock<Regex> = LazyLock::new(|| Regex::new(r#""((?:\\.|[^"])*)""#).expect("the pattern is valid"));
+    let mut findings = rules::analyze(inventory);
+    for Finding { problem, .. } in &mut findings {
+        *problem = VALUE.replace_all(problem, |value: &Captures<'_>| format!("\"{}\"", masked(&value[1]))).into();
+    }
+    findings
 }
 
 #[cfg(test)]
@@ -89,7 +130,12 @@ mod tests {
     #[test]
     fn credentials_are_hidden_and_the_rest_stays() {
         for (text, wanted) in [
-            ("parse \"postgres://shop:hun/t@er2@db:5432/x\": bad", "parse \"postgres://shop:***@db:5432/x\": bad"),
+            ("open \"postgres://shop:hun/t@er2@db:5432/x\": bad", "open \"postgres://shop:***@db:5432/x\": bad"),
+            (
+                r#"secret: couldn't generate request: parse "http://shop:hunter2": invalid port ":hunter2" after host"#,
+                "secret: couldn't generate request: parse ***: invalid port *** after host",
+            ),
+            ("lookup ssw0rd on 10.96.0.10:53: no such host", "lookup *** on 10.96.0.10:53: no such host"),
             ("redis://:hunter2@cache and nats://hunter2@bus", "redis://:***@cache and nats://***@bus"),
             ("open shop:hunter2@tcp(db:3306)/x", "open shop:***@tcp(db:3306)/x"),
             ("host=db password=hunter2 user=a", "host=db password=*** user=a"),
@@ -105,8 +151,17 @@ mod tests {
         }
     }
 
+    /// The errors for passwords whose parts all begin with `Zq`. They were recorded from Go 1.26 and the drivers of
+    /// components-contrib 1.18.
+    #[test]
+    fn no_part_of_a_password_is_shown_in_the_errors_of_real_drivers() {
+        let errors = include_str!("driver-errors.txt").lines();
+        let shown = errors.flat_map(|error| [quote(error), quote(&format!("failed: {error:?}, retrying"))]);
+        assert_eq!(shown.filter(|shown| shown.contains("Zq")).collect::<Vec<_>>(), [""; 0]);
+    }
+
     /// How languages, drivers and tools print the KEY with its VALUE.
-    const FORMS: [&str; 31] = [
+    const FORMS: [&str; 35] = [
         "KEY: VALUE",
         "KEY=VALUE",
         "KEY = VALUE",
@@ -133,6 +188,10 @@ mod tests {
         "<KEY>VALUE</KEY>",
         "--KEY VALUE",
         "amqp://shop:VALUE@bus",
+        "amqp://shop:a VALUE@bus",
+        "postgres://shop@azure:VALUE@db",
+        "shop@azure:VALUE@tcp(db)/x",
+        "Server=db;KEY=a VALUE;Pooling=true",
         "default:VALUE@127.0.0.1:1",
         ":VALUE@cache",
         "shop:VALUE@tcp(db)/x",
@@ -161,6 +220,10 @@ mod tests {
         for text in [
             "secret \"orders\" not found",
             "failed to get the secret: connection refused",
+            "Error getting secret: couldn't get secret: Get \"https://[::1]:8200/v1\": EOF",
+            "bad token: expired, see http://docs:8080, dns:///api:443 or (tcp://cache:6379)",
+            "lookup redis-master on 10.96.0.10:53: no such host, lookup db.example.com: no such host, lookup failed: x",
+            "cannot parse 'enableTLS' as bool: invalid character 'x' looking for beginning of value",
             "pull daprd:1.19.2@sha256:0123456789abcdef of dapr/daprd@sha256:12ab",
             "WRONGPASS invalid username-password pair or user is disabled.",
             "Get \"http://10.0.0.1:3501/v1.0/healthz\": dial tcp 10.0.0.1:3501: connect: connection refused",

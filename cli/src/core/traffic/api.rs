@@ -6,7 +6,6 @@ use literals::prometheus::label;
 
 use super::counts::{Counts, Flows, Kind, Outcome, Peer};
 use crate::core::facts::metrics::Metrics;
-use crate::core::output::mask::quote;
 
 /// How to recognize each of Dapr's APIs: by its HTTP path segment after the version, or by a substring of its gRPC
 /// method name. Spaces separate alternatives, and the first matching entry wins.
@@ -41,7 +40,7 @@ fn of_path(path: &str) -> Option<Peer> {
     };
     let is_named = kind.has_component() || matches!(kind, Kind::Call | Kind::Actor);
     let name = name.filter(|name| is_named && !name.starts_with('{')).unwrap_or_default();
-    Some(Peer { kind, name: name.into(), topic: None })
+    Some(Peer::new(kind, name, None))
 }
 
 /// Determines the kind of a gRPC request from its method. Of the requests of other sidecars, only the calls of
@@ -148,8 +147,7 @@ pub fn join(mut flows: Flows, api: &Flows) -> Flows {
             rest.add(counts, 1.0);
             rest.is_of_api = true;
         }
-        // Mask the name, because the target of a call may be a URL with a password.
-        Some((Peer { name: quote(&asked.name), ..asked.clone() }, rest))
+        Some((asked.clone(), rest))
     });
     for (peer, counts) in rest.collect::<Vec<_>>() {
         flows.entry(peer).and_modify(|known| known.add(&counts, 1.0)).or_insert(counts);

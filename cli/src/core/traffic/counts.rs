@@ -6,6 +6,8 @@ use std::collections::BTreeMap;
 use literals::prometheus::label;
 use serde::Serialize;
 
+use crate::core::output::mask;
+
 /// The kind of a request. The order matters: the variants before `Call` are inbound to the app, and those from
 /// `Publish` on are outbound requests to a Component.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -82,6 +84,17 @@ pub struct Counts {
 }
 
 pub type Flows = BTreeMap<Peer, Counts>;
+
+impl Peer {
+    /// A peer from the labels of a metric. The target of a call may be a URL, whose password is masked.
+    pub(super) fn new(kind: Kind, name: &str, topic: Option<&str>) -> Self {
+        Self {
+            kind,
+            name: if kind == Kind::Call { mask::target(name) } else { name.into() },
+            topic: topic.map(Into::into),
+        }
+    }
+}
 
 impl Kind {
     pub fn is_inbound(self) -> bool {

@@ -113,8 +113,7 @@ impl Scrape {
 
     /// The counts for the peer of one series. `key` is the label that holds the peer's name.
     fn of(&mut self, kind: Kind, labels: &str, key: &str) -> &mut Counts {
-        let (name, topic) = (label(labels, key).unwrap_or_default().into(), label(labels, "topic").map(Into::into));
-        self.peers.entry(Peer { kind, name, topic }).or_default()
+        self.peers.entry(Peer::new(kind, label(labels, key).unwrap_or_default(), label(labels, "topic"))).or_default()
     }
 
     /// Reads the metrics of service invocation. In the metrics for received responses, `src_app_id` is the called app.

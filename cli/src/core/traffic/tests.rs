@@ -92,3 +92,16 @@ fn open_breakers_memory_and_a_page_that_grows_with_paths_are_named() {
     );
     assert!(!between("", &paths(PATHS - 1)).contains("increasedCardinality"));
 }
+
+#[test]
+fn the_password_in_a_called_url_is_not_shown() {
+    for password in ["Zq1", "Zq1#Zq2", "Zq1/Zq2", "Zq1?Zq2", "Zq1@Zq2"] {
+        let url = format!("https://shop:{password}@bank");
+        let page = calls(2, &[(500, 2)]).replace("bank", &url);
+        let api =
+            format!("dapr_http_server_request_count{{path=\"/v1.0/invoke/{url}/method/pay\",status=\"500\"}} 2\n");
+        for table in [between("", &page), between("", &api)] {
+            assert!(table.contains("shop:***") && !table.contains("Zq"), "{table}");
+        }
+    }
+}

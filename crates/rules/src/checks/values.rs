@@ -120,7 +120,8 @@ pub fn check<'v>(component: &Object, entry: &'v Value, keys: &[Key]) -> Option<D
         }
         _ => return choice(component, name, at),
     };
-    Some(BAD_VALUE.at(at, format!("{name} cannot be {}", quoted(&value))).fix(format!("write {wanted}")))
+    // The value is not repeated, because it may be a credential that belongs to another key.
+    Some(BAD_VALUE.at(at, format!("{name} has an invalid value")).fix(format!("write {wanted}")))
 }
 
 /// The severity of a mistake that keeps the component from starting: `Warning`, or only `Info` if `ignoreErrors` says

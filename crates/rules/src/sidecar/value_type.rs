@@ -196,8 +196,8 @@ fn addresses(list: &str) -> Option<(Problem, Effect)> {
     unusable.first().map(|address| (Problem::malformed(address, wanted), effect))
 }
 
-/// Checks a list of variables. The problem repeats nothing of the list, which may hold credentials. Only the first entry
-/// can be malformed, because any further one begins at a valid `NAME=`.
+/// Checks a list of variables. The problem repeats nothing of the list, which may hold credentials. Only the first
+/// entry can be malformed, because any further one begins at a valid `NAME=`.
 fn variables(list: &str) -> Option<(Problem, Effect)> {
     let is_name = |name: &str| {
         let legal = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '-' | '.');
