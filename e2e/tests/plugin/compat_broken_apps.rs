@@ -34,6 +34,7 @@ e2e::tests! {
     ],
     OWN_NAMESPACE.about(&[Operator, Plugin]) => [
         components_that_do_not_start_are_named,
+        secrets_that_kubernetes_refuses_are_named,
         apps_that_cannot_be_called_are_named,
         messages_and_jobs_that_do_not_arrive_are_named,
         actors_that_cannot_run_are_named,
@@ -138,6 +139,10 @@ async fn pods_that_never_become_ready_or_never_end_are_named() -> Result<()> {
 
 async fn components_that_do_not_start_are_named() -> Result<()> {
     are_named("broken-components", include_str!("broken_apps/components.yaml")).await
+}
+
+async fn secrets_that_kubernetes_refuses_are_named() -> Result<()> {
+    are_named("broken-secrets", include_str!("broken_apps/secrets.yaml")).await
 }
 
 async fn apps_that_cannot_be_called_are_named() -> Result<()> {

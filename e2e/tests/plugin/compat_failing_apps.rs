@@ -120,6 +120,8 @@ async fn are_shown(trial: &Trial) -> Result<Option<()>> {
         let cause = item(&item(&all["apps"], "appId", id)?["causes"], "failing", what)?;
         ensure!(cause["isFault"] == true || !is_fault, "{cause:#}");
     }
+    let refused = item(&all["failures"], "failing", "the Component kubernetes")?;
+    ensure!(refused["fix"].to_string().contains("--serviceaccount failing-apps:default`"), "{refused:#}");
     say(format!("{:#}", all["failures"]));
     Ok(Some(()))
 }

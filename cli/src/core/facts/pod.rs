@@ -26,7 +26,10 @@ pub struct Pod {
     pub is_ours: bool,
     /// The Dapr app ID. `None` unless the pod has a sidecar or asks for one.
     pub app_id: Option<String>,
+    /// The name of the pod's ServiceAccount.
+    pub account: String,
     pub address: Option<String>,
+    pub service_account: String,
     pub is_ready: bool,
     /// When the pod's readiness last changed, or else when the pod was created.
     pub since: Option<Timestamp>,
@@ -68,6 +71,8 @@ pub struct Container {
     pub anchors: Vec<Certificate>,
     /// The SPIFFE trust domain that a sidecar expects the control plane to have.
     pub trust_domain: Option<String>,
+    /// The namespace in which a sidecar expects the control plane.
+    pub control_plane_namespace: Option<String>,
     pub is_running: bool,
     pub is_ready: bool,
     /// When the current run started. `None` if the container is not running.
@@ -144,7 +149,9 @@ impl Pod {
             name: name.into(),
             is_ours: object::label(metadata, "dapr.io/implementation") == "rust",
             app_id: (asks || sidecar.is_some()).then(|| app_id.unwrap_or(name).into()),
+            account: spec.service_account_name.as_deref().unwrap_or("default").into(),
             address: status.pod_ip.clone(),
+            service_account: spec.service_account_name.clone().unwrap_or_else(|| "default".into()),
             is_ready,
             since: changed.or(metadata.creation_timestamp.as_ref()).map(|time| time.0),
             start_time: start_time(spec),
@@ -203,6 +210,7 @@ impl Container {
             arguments: container.command.iter().chain(&container.args).flatten().cloned().collect(),
             anchors: Certificate::from_pem(anchors.unwrap_or_default().as_bytes()),
             trust_domain: variable("DAPR_CONTROLPLANE_TRUST_DOMAIN").and_then(|variable| variable.value.clone()),
+            control_plane_namespace: variable("DAPR_CONTROLPLANE_NAMESPACE").and_then(|it| it.value.clone()),
             is_running: running.is_some(),
             restarts: status.and_then(|status| status.restart_count.try_into().ok()).unwrap_or_default(),
             is_ready,

@@ -16,6 +16,7 @@ mod peers;
 mod pods;
 mod questions;
 mod requests;
+mod secrets;
 mod sidecar;
 mod subject;
 mod surroundings;
@@ -205,6 +206,7 @@ fn judge<'a>(app: &Subject<'a>, apps: &[Subject<'a>], hosts: &actors::Hosts<'_>)
     let is_told = |cause: &Cause| jobs.iter().any(|job| job.is_fault >= cause.is_fault);
     requests.retain(|cause| !is_told(cause) || cause.peers.iter().all(|peer| peer.kind != Kind::Job));
     let found = [
+        secrets::causes(app),
         pods::causes(app),
         calls::causes(app, apps),
         messages::causes(app),

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 
 use super::cause::Cause;
 use super::peers::{START_SERVER, Target};
+use super::secrets;
 use super::sidecar::UNREACHABLE;
 use super::subject::{GRACE, Running, Subject, WATCH};
 use super::symptom::{Extent, PAUSE, REPEATS, Streak};
@@ -127,7 +128,8 @@ fn fails(what: &str, streak: &Streak<'_>) -> String {
 
 /// The fix to suggest when no definite cause was found, so that only the counters and the log lines are known. It sends
 /// the user to the app only if the app has answered.
-fn advice(&Target { app, sidecar, symptom, .. }: &Target<'_, '_>, streak: &Streak<'_>) -> String {
+fn advice(target: &Target<'_, '_>, streak: &Streak<'_>) -> String {
+    let &Target { app, sidecar, symptom, .. } = target;
     let status = streak.status().or(symptom.counts.status()).unwrap_or_default();
     let logs = app.logs(sidecar.pod, SIDECAR);
     let fix = match (symptom.peer.kind, status) {
@@ -155,6 +157,7 @@ fn advice(&Target { app, sidecar, symptom, .. }: &Target<'_, '_>, streak: &Strea
         (kind, _) if kind.has_component() && !kind.is_inbound() && streak.has_any(&UNREACHABLE) => START_SERVER,
         (Kind::Call, "403" | "PermissionDenied") => "allow the caller in the callee, or in its spec.accessControl",
         (Kind::Secret, "403" | "PermissionDenied") => "allow the secret in spec.secrets of the app's Configuration",
+        (Kind::Secret, _) if streak.0.is_empty() && target.is_kubernetes_store() => &secrets::advice(sidecar.pod),
         (Kind::Publish, "403" | "PermissionDenied") => {
             "allow the topic in the pub/sub's publishingScopes and allowedTopics"
         }

@@ -2,6 +2,7 @@
 //! `e2e/tests/plugin/compat_broken_apps.rs` causes the faults on a real cluster.
 
 mod requests;
+mod secrets;
 
 use jiff::SignedDuration;
 use serde_json::{Value, json};

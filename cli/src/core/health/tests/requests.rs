@@ -17,7 +17,7 @@ fn http(path: &str, status: u16) -> String {
 
 impl Shop {
     /// All series are at 10, and the `rising` ones go up by one each second.
-    fn counts(self, seconds: u8, rising: &[&str], still: &[&str]) -> Self {
+    pub(super) fn counts(self, seconds: u8, rising: &[&str], still: &[&str]) -> Self {
         self.counts_from(10, seconds, rising, still)
     }
 
@@ -37,7 +37,7 @@ impl Shop {
     }
 
     /// A line each ten seconds until now, with another number for `ID`.
-    fn repeats(self, seconds: i64, line: &str) -> Self {
+    pub(super) fn repeats(self, seconds: i64, line: &str) -> Self {
         let lines =
             (0..=seconds / 10).rev().map(|at| format!("{} {}\n", ago(10 * at), line.replace("ID", &at.to_string())));
         self.with(|shop| shop.answers().log = Ok(Log::read(&lines.collect::<String>(), None)))

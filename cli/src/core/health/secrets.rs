@@ -1,0 +1,85 @@
+//! Finds the Secrets that Kubernetes' RBAC refuses to a sidecar, and writes the commands that grant them. A sidecar
+//! reads Secrets with its pod's ServiceAccount, for the secrets API and for a Component whose `auth.secretStore` has
+//! the type `secretstores.kubernetes`.
+
+use literals::names::is_subdomain;
+
+use super::cause::Cause;
+use super::subject::Subject;
+use crate::core::backup::SECRET as CA;
+use crate::core::facts::log::Line;
+use crate::core::facts::pod::Pod;
+use crate::core::output::words::some;
+
+/// The fix for a request that no command is printed for.
+const OWN_SECRETS: &str =
+    "ask for single Secrets of the pod's namespace by their names, and for none that belongs to the control plane";
+
+/// The causes for Components that were started without the value of a Secret. It is only a note in a ready pod, whose
+/// Component may have been corrected since.
+pub fn causes(app: &Subject<'_>) -> Vec<Cause> {
+    let of_pod = |pod: &&Pod| {
+        let (why, fix) = refusal(pod, app.answers(pod)?.log.as_ref().ok()?.with(&["Error getting secret: "]))?;
+        let (message, fix) = (format!("{why}, so a Component lacks a value"), format!("{fix}; then restart the pod"));
+        Some(Cause::fault("SecretForbidden", message, fix).only_if(!pod.is_ready).of(pod))
+    };
+    app.pods.iter().filter_map(of_pod).collect()
+}
+
+/// What Kubernetes has refused to the pod according to `lines`, and the fix. `None` if no line has such a refusal.
+///
+/// The app chooses the names in these lines. So a command has only valid names of Secrets from them, and takes the
+/// namespace and the ServiceAccount from the pod.
+pub fn refusal<'a>(pod: &Pod, lines: impl Iterator<Item = &'a Line>) -> Option<(String, String)> {
+    let Pod { namespace, account, .. } = pod;
+    let user = format!(" is forbidden: User \"system:serviceaccount:{namespace}:{account}\" cannot ");
+    let request = format!("get resource \"secrets\" in API group \"\" in the namespace \"{namespace}\"");
+    let mut refusals = lines.filter_map(|line| line.message.rsplit_once(&user)).peekable();
+    refusals.peek()?;
+    let mut names = Vec::new();
+    for (start, _) in refusals.filter(|(_, refused)| refused.starts_with(&request)) {
+        let name = start.strip_suffix('"').and_then(|start| Some(start.rsplit_once("secrets \"")?.1));
+        names.extend(name.filter(|name| may_be_granted(pod, name) && !names.contains(name)));
+    }
+    let (what, fix) = if names.is_empty() {
+        ("a request for Secrets".into(), OWN_SECRETS.into())
+    } else {
+        (format!("the Secret {}", some(&names)), format!("run {}", commands(pod, &names)))
+    };
+    Some((format!("Kubernetes refuses {what} to the ServiceAccount {account}"), fix))
+}
+
+/// The advice if requests to a store of Kubernetes' Secrets fail, and the log does not say why. daprd logs the error,
+/// and with it the Secret's name, only at `debug`.
+pub fn advice(pod: &Pod) -> String {
+    let all = format!("{} allow all Secrets of the namespace, and ", commands(pod, &[]));
+    format!(
+        "if the Secret exists, the ServiceAccount {} lacks a Role for it: {}with dapr.io/log-level: debug you get the \
+         commands for that Secret alone",
+        pod.account,
+        if may_be_beside_control_plane(pod) { "" } else { &all }
+    )
+}
+
+fn may_be_beside_control_plane(pod: &Pod) -> bool {
+    let home = pod.container.as_ref().and_then(|daprd| daprd.control_plane_namespace.as_deref());
+    home.is_none_or(|home| home.is_empty() || home == pod.namespace)
+}
+
+/// Whether `name` can be that of a Secret which is not the control plane's. Helm's Secret of a release has its values,
+/// which may include the CA.
+fn may_be_granted(pod: &Pod, name: &str) -> bool {
+    let is_of_dapr = may_be_beside_control_plane(pod) && (name.starts_with("dapr-") || name.starts_with("sh.helm."));
+    is_subdomain(name) && name != CA && !is_of_dapr
+}
+
+/// The commands that let the pod's ServiceAccount get these Secrets, or without `names` all Secrets of its namespace.
+fn commands(Pod { namespace, account, .. }: &Pod, names: &[&str]) -> String {
+    let role = format!("{account}-reads-{}", names.first().unwrap_or(&"secrets"));
+    let only: String = names.iter().flat_map(|name| [" --resource-name ", name]).collect();
+    format!(
+        "`kubectl create role {role} --namespace {namespace} --verb get --resource secrets{only}` and \
+         `kubectl create rolebinding {role} --namespace {namespace} --role {role} \
+         --serviceaccount {namespace}:{account}`"
+    )
+}

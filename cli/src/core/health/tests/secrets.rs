@@ -1,0 +1,77 @@
+//! The advice for a sidecar to which Kubernetes refuses a Secret. The log lines are those of daprd 1.18.12.
+
+use super::*;
+
+const FAILS: &str = r#"dapr_component_secret_count{component="kubernetes",success="false"}"#;
+
+fn refusal(secret: &str, namespace: &str) -> String {
+    format!(
+        "secrets {secret:?} is forbidden: User \"system:serviceaccount:shop:till\" cannot get resource \"secrets\" in \
+         API group \"\" in the namespace {namespace:?}"
+    )
+}
+
+/// A pod with the ServiceAccount `till`, whose control plane is in the namespace `home`.
+fn till(home: &str) -> Shop {
+    Shop::new().with(|shop| {
+        let spec = &mut shop.objects[0]["spec"];
+        spec["serviceAccountName"] = json!("till");
+        spec["containers"][0]["env"] = json!([{"name": "DAPR_CONTROLPLANE_NAMESPACE", "value": home}]);
+    })
+}
+
+/// The words about an app that keeps asking the store `kubernetes`, and whose sidecar logs this error at `debug`.
+fn asking(home: &str, error: &str) -> String {
+    let message = format!("failed getting secret with key db from secret store kubernetes: {error}");
+    let line = format!("time=\"t\" level=debug msg={}", json!(message));
+    till(home).counts(2, &[FAILS], &[]).repeats(20, &line).is(Health::Degraded, "ComponentFails")
+}
+
+#[test]
+fn a_refused_request_gets_the_commands_for_that_secret_and_the_account_of_the_pod() {
+    let words = asking("dapr-system", &refusal("db", "shop"));
+    for part in [
+        "Kubernetes refuses the Secret db to the ServiceAccount till",
+        "`kubectl create role till-reads-db --namespace shop --verb get --resource secrets --resource-name db`",
+        "`kubectl create rolebinding till-reads-db --namespace shop --role till-reads-db --serviceaccount shop:till`",
+    ] {
+        assert!(words.contains(part), "{words}");
+    }
+}
+
+#[test]
+fn the_refusal_comes_before_the_failure_of_the_component_that_lacks_the_value() {
+    let [db, bus] = ["db", "bus"].map(|name| format!("Error getting secret: {}", refusal(name, "shop")));
+    let shop = || till("dapr-system").logs(5, &[&db, &db, &bus, REDIS, "Fatal error from runtime: process component "]);
+    let words = shop().unready(90, crashing("daprd", 3)).is(Health::Down, "SecretForbidden ComponentFailed");
+    assert!(words.contains("secrets --resource-name bus --resource-name db`"), "{words}");
+    assert!(shop().is(Health::Healthy, "(SecretForbidden)").contains("restart"));
+}
+
+#[test]
+fn without_a_log_line_the_role_is_for_all_secrets_but_never_in_the_namespace_of_the_control_plane() {
+    let words = |home| till(home).counts(2, &[FAILS], &[]).is(Health::Healthy, "(ComponentFails)");
+    assert!(words("dapr-system").contains("--namespace shop --verb get --resource secrets`"));
+    for words in ["shop", ""].map(words) {
+        assert!(words.contains("ServiceAccount till") && !words.contains("kubectl create"), "{words}");
+    }
+    assert!(asking("shop", &refusal("db", "shop")).contains("--resource-name db`"));
+}
+
+#[test]
+fn no_command_grants_the_ca_another_namespace_or_a_name_that_no_secret_can_have() {
+    let list = refusal("db", "shop").replace("\"db\" ", "").replace("cannot get", "cannot list");
+    for (home, error) in [
+        ("dapr-system", refusal("dapr-trust-bundle", "shop")),
+        ("shop", refusal("dapr-trust-bundle", "shop")),
+        ("shop", refusal("sh.helm.release.v1.dapr.v1", "shop")),
+        ("dapr-system", refusal("db", "dapr-system")),
+        ("dapr-system", refusal("db,dapr-trust-bundle", "shop")),
+        ("dapr-system", refusal("db;$(id)", "shop")),
+        ("dapr-system", refusal("--all", "shop")),
+        ("dapr-system", list),
+    ] {
+        let words = asking(home, &error);
+        assert!(words.contains("Kubernetes refuses") && !words.contains("kubectl create"), "{words}");
+    }
+}
