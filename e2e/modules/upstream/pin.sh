@@ -96,7 +96,6 @@ start "$patch_of_1_18"
 edit "-module=$dapr/pkg"
 finish 1.18 -tags=before_1_19 ./policy
 
-export GOTOOLCHAIN=go1.26.10
 start 1.19.0
 edit "-module=$dapr/pkg"
 replace "$durabletask" v0.12.1

@@ -28,8 +28,8 @@ pub struct Release {
     pub version: &'static str,
     /// The folder in `e2e/modules`.
     folder: &'static str,
-    /// The release's own version of Go, for programs that the benchmarks measure. These are also fully optimised.
-    toolchain: Option<&'static str>,
+    /// Whether the benchmarks measure its programs, so that all of their libraries must be optimised.
+    is_measured: bool,
     /// Name of the files `.mod` and `.sum`.
     module_files: &'static str,
     /// Build tags that select the files of our `main` packages.
@@ -42,7 +42,7 @@ pub struct Release {
 pub const V1_19: Release = Release {
     version: "1.19.0",
     folder: "upstream-1.19",
-    toolchain: Some("go1.26.10"),
+    is_measured: true,
     module_files: "go",
     tags: "",
     parts: &[Part::ControlPlane, Part::Scheduler, Part::Policy, Part::PlacementHost, Part::ActorSidecar, Part::Suites],
@@ -52,7 +52,7 @@ pub const V1_19: Release = Release {
 pub const V1_18: Release = Release {
     version: "1.18.12",
     folder: "upstream",
-    toolchain: None,
+    is_measured: false,
     module_files: "go",
     tags: "",
     parts: &[Part::Daprd],
@@ -247,11 +247,10 @@ impl Release {
 
     /// All parts of a release have the same flags, so that they share their compiled packages.
     fn quick_flags(&self) -> impl Iterator<Item = String> {
-        quick_flags().filter(|_| self.toolchain.is_none())
+        quick_flags().filter(|_| !self.is_measured)
     }
 
     fn select_module<'a>(&self, go: &'a mut Command) -> &'a mut Command {
-        go.envs(self.toolchain.map(|version| ("GOTOOLCHAIN", version)));
         go.arg(format!("-modfile={}.mod", self.module_files))
     }
 

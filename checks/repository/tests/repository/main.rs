@@ -7,6 +7,7 @@ mod modules;
 mod references;
 mod released;
 mod services;
+mod toolchain;
 mod touch_changed;
 
 use std::fs;
