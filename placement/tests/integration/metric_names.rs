@@ -19,6 +19,9 @@ fn metric_names_and_labels_are_as_recorded() {
     file.measure();
     registry.register_collector(Box::new(file));
     metrics.of_namespace("default").runtimes.inc();
+    let mut drains = metrics.long_drains.of_namespace("default");
+    drains.count("shop");
+    drains.show(std::iter::empty());
     metrics.refused.get_or_create(&OfReason { reason: "identity" }).inc();
     metrics.ended.get_or_create(&OfReason { reason: "timeout" }).inc();
     metrics.timeouts.get_or_create(&OfSidecarVersion { sidecar_version: "1.17" }).inc();

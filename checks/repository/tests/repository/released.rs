@@ -10,8 +10,8 @@ use serde_json::Value;
 use crate::{files, flags, root};
 
 /// The releases by commit, with the length of their lists.
-const RELEASES: [(&str, usize); 5] =
-    [("7331faef", 461), ("f76a02a5", 209), ("15f06633", 76), ("e7fe1923", 79), ("76402e02", 55)];
+const RELEASES: [(&str, usize); 6] =
+    [("7331faef", 461), ("f76a02a5", 209), ("15f06633", 76), ("e7fe1923", 79), ("76402e02", 55), ("d72941c6", 14)];
 const SERVICES: [&str; 5] = ["operator", "sentry", "placement", "injector", "scheduler"];
 /// Metrics of shared crates, without their prefix: the service that offers one, and one whose tests name it.
 const SHARED: [(&str, &str, &str); 4] = [
