@@ -18,8 +18,8 @@ pub const FIRST: &str = "f76a02a5";
 pub const SECOND: &str = "15f06633";
 /// The first release with external issuers. Its store has format 2.
 pub const THIRD: &str = "e7fe1923";
-/// The latest release. Its store also records the health of the replica.
-pub const LATEST: &str = "76402e02";
+/// The latest release.
+pub const LATEST: &str = "d72941c6";
 
 /// Returns a folder with the five programs and the folder `chart`.
 pub fn build(cache: &Cache, commit: &str) -> Result<PathBuf> {
