@@ -67,6 +67,10 @@ pub struct Args {
     /// Flags of daprd for further annotations as JSON: {"dapr.io/job-streams":"--scheduler-job-streams"}.
     #[arg(long, value_name = "JSON", default_value = "")]
     pub annotation_flags: String,
+    /// Name of a second mutating webhook configuration whose CA bundle the injector writes. The chart has one for pods
+    /// that another webhook annotates.
+    #[arg(long, value_name = "NAME")]
+    pub last_webhook: Option<String>,
     /// How to handle workloads whose pods would start without a working sidecar.
     #[arg(long, value_name = "MODE", default_value = "none")]
     pub advice: Advice,

@@ -1,6 +1,6 @@
 //! Keeps the trust anchors in the `caBundle` of the injector's webhook configurations.
 //!
-//! Without the right CA bundle the API server does not trust the injector, and by default pods start without sidecars.
+//! Without the right CA bundle the API server does not trust the injector, and new pods get no sidecar.
 //! The bundle is written when the trust anchors are first known, when they change, and when somebody else replaces it
 //! with one that lacks any of them. A watch detects that last case. Without the permission to watch, the bundle is
 //! rewritten periodically, which is harmless because the API server ignores a patch that changes nothing. Failed writes
@@ -25,7 +25,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::metrics::Metrics;
 
-/// Name of both the mutating and the validating webhook configuration.
+/// Name of both the first mutating and the validating webhook configuration.
 pub const WEBHOOK: &str = "dapr-sidecar-injector";
 /// Time limit of one write.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -41,6 +41,7 @@ const REWRITE_INTERVAL: Duration = Duration::from_secs(30);
 /// Keeps the trust anchors in one webhook configuration.
 pub struct CaBundle {
     api: Api<DynamicObject>,
+    name: String,
     anchors: AnchorsRx,
     ready: Option<Target>,
     metrics: Metrics,
@@ -56,16 +57,17 @@ enum Cause {
 }
 
 impl CaBundle {
-    /// `kind` selects the mutating or the validating webhook configuration. The health target `ready` becomes ready
-    /// after the first successful write.
+    /// `kind` and `name` select the webhook configuration. The health target `ready` becomes ready after the first
+    /// successful write.
     pub fn new(
         client: Client,
         kind: &ApiResource,
+        name: &str,
         anchors: AnchorsRx,
         ready: Option<Target>,
         metrics: Metrics,
     ) -> Self {
-        Self { api: Api::all_with(client, kind), anchors, ready, metrics, has_warned: false }
+        Self { api: Api::all_with(client, kind), name: name.into(), anchors, ready, metrics, has_warned: false }
     }
 
     pub async fn run(mut self, stop: CancellationToken) -> Result<(), BoxError> {
@@ -82,13 +84,13 @@ impl CaBundle {
                 None => break,
                 Some(Cause::AnchorsChanged) => tracing::info!("trust anchors changed"),
                 Some(Cause::TimePassed) => {
-                    tracing::debug!(name = WEBHOOK, "writing the trust anchors again");
+                    tracing::debug!(name = self.name, "writing the trust anchors again");
                     // Try the watch again, because an API server that has just started may deny permissions that do
                     // exist.
                     changes = self.watch();
                 }
                 Some(Cause::ObjectDiffers) => {
-                    tracing::warn!(name = WEBHOOK, "webhook configuration lacks the trust anchors, writing them");
+                    tracing::warn!(name = self.name, "webhook configuration lacks the trust anchors, writing them");
                     sleep(repairs.pause(Instant::now())).await;
                 }
             }
@@ -98,7 +100,7 @@ impl CaBundle {
     }
 
     fn watch(&self) -> ChangeSource {
-        let named = watcher::Config::default().fields(&format!("metadata.name={WEBHOOK}"));
+        let named = watcher::Config::default().fields(&format!("metadata.name={}", self.name));
         ChangeSource::Watch(watcher(self.api.clone(), named).default_backoff().boxed())
     }
 
@@ -115,7 +117,7 @@ impl CaBundle {
                     Check::WatchFailed { error } => {
                         if !std::mem::replace(&mut self.has_warned, true) {
                             tracing::warn!(
-                                name = WEBHOOK,
+                                name = self.name,
                                 error,
                                 "webhook configuration cannot be watched, writing the trust anchors regularly"
                             );
@@ -138,7 +140,7 @@ impl CaBundle {
     async fn write(&self, anchors: &TrustAnchors) {
         let mut failures = 0;
         loop {
-            let written = timeout(WRITE_TIMEOUT, write(&self.api, anchors.pem())).await;
+            let written = timeout(WRITE_TIMEOUT, write(&self.api, &self.name, anchors.pem())).await;
             self.metrics.ca_bundle_written(matches!(written, Ok(Ok(()))));
             match written {
                 Ok(Ok(())) => {
@@ -147,11 +149,11 @@ impl CaBundle {
                 }
                 Ok(Err(error)) => tracing::warn!(
                     %error,
-                    name = WEBHOOK,
+                    name = self.name,
                     "cannot write the trust anchors into the webhook configuration, trying again"
                 ),
                 Err(_elapsed) => tracing::warn!(
-                    name = WEBHOOK,
+                    name = self.name,
                     "writing the trust anchors into the webhook configuration timed out, trying again"
                 ),
             }
@@ -162,7 +164,7 @@ impl CaBundle {
 }
 
 /// Sets the `caBundle` of the first webhook with a JSON patch. Its operation `add` also replaces an existing value.
-async fn write(api: &Api<DynamicObject>, pem: &[u8]) -> Result<(), kube::Error> {
+async fn write(api: &Api<DynamicObject>, name: &str, pem: &[u8]) -> Result<(), kube::Error> {
     let patch: json_patch::Patch = serde_json::from_value(serde_json::json!([{
         "op": "add",
         "path": "/webhooks/0/clientConfig/caBundle",
@@ -170,7 +172,7 @@ async fn write(api: &Api<DynamicObject>, pem: &[u8]) -> Result<(), kube::Error> 
     }]))
     .map_err(kube::Error::SerdeError)?;
     let patch = Patch::Json::<DynamicObject>(patch);
-    api.patch_metadata(WEBHOOK, &PatchParams::default(), &patch).await.map(|_| ())
+    api.patch_metadata(name, &PatchParams::default(), &patch).await.map(|_| ())
 }
 
 /// The backoff state of repairs. It keeps two writers that disagree from overwriting each other in a tight loop.
@@ -230,7 +232,7 @@ fn observe(event: Option<watcher::Result<Event<DynamicObject>>>, anchors: &Trust
         Some(Err(error)) if is_final(&error) => Check::WatchFailed { error: error.to_string() },
         // The watcher reconnects by itself.
         Some(Err(error)) => {
-            tracing::debug!(%error, name = WEBHOOK, "watch interrupted");
+            tracing::debug!(%error, "watch of a webhook configuration interrupted");
             Check::NoChange
         }
         None => Check::WatchFailed { error: "the watch ended".to_owned() },

@@ -48,7 +48,7 @@ use tokio::time::timeout;
 use webhook_server::{GracefulShutdown, Server};
 
 use crate::args::{Args, Config};
-use crate::ca_bundle::CaBundle;
+use crate::ca_bundle::{CaBundle, WEBHOOK};
 use crate::cluster::Cluster;
 use crate::core::Advice;
 use crate::events::Notices;
@@ -94,11 +94,7 @@ pub async fn run(config: Config) -> Result<(), BoxError> {
     tasks.spawn("injector.notices", |stop| messenger.run(stop));
     tasks.spawn("injector.events", |stop| recorder.run(stop));
     tasks.spawn("injector.identity", |stop| async { Ok(identity.run(stop).await?) });
-    let bundles = CaBundles { client: &client, workload: &workload, metrics: &metrics };
-    bundles.keep::<MutatingWebhookConfiguration>(&mut tasks, "injector.ca-bundle", Some(bundle_target));
-    if args.advice != Advice::Off {
-        bundles.keep::<ValidatingWebhookConfiguration>(&mut tasks, "injector.advice-ca-bundle", None);
-    }
+    CaBundles { client: &client, workload: &workload, metrics: &metrics }.keep_all(&mut tasks, args, bundle_target);
 
     let owners = Owners::new(client, args.capacity.max_connections);
     let access = ClusterAccess { cluster: cluster.clone(), owners, notices };
@@ -160,11 +156,27 @@ struct CaBundles<'a> {
 }
 
 impl CaBundles<'_> {
-    /// Spawns the task that maintains the CA bundle of the webhook configuration of kind `K`. The health target `ready`
-    /// becomes ready after the first successful write.
-    fn keep<K: Resource<DynamicType = ()>>(&self, tasks: &mut TaskSet, task: &'static str, ready: Option<Target>) {
+    /// The health target `ready` becomes ready when the first mutating webhook configuration has its CA bundle.
+    fn keep_all(&self, tasks: &mut TaskSet, args: &Args, ready: Target) {
+        self.keep::<MutatingWebhookConfiguration>(tasks, "injector.ca-bundle", WEBHOOK, Some(ready));
+        if let Some(name) = &args.last_webhook {
+            self.keep::<MutatingWebhookConfiguration>(tasks, "injector.last-ca-bundle", name, None);
+        }
+        if args.advice != Advice::Off {
+            self.keep::<ValidatingWebhookConfiguration>(tasks, "injector.advice-ca-bundle", WEBHOOK, None);
+        }
+    }
+
+    /// Spawns the task that maintains the CA bundle of the webhook configuration with the kind `K` and this name.
+    fn keep<K: Resource<DynamicType = ()>>(
+        &self,
+        tasks: &mut TaskSet,
+        task: &'static str,
+        name: &str,
+        ready: Option<Target>,
+    ) {
         let (anchors, metrics) = (self.workload.trust_anchors_rx(), self.metrics.clone());
-        let bundle = CaBundle::new(self.client.clone(), &ApiResource::erase::<K>(&()), anchors, ready, metrics);
+        let bundle = CaBundle::new(self.client.clone(), &ApiResource::erase::<K>(&()), name, anchors, ready, metrics);
         tasks.spawn(task, |stop| after_identity(self.workload.clone(), stop, |stop| bundle.run(stop)));
     }
 }

@@ -32,8 +32,8 @@ use super::size;
 const PREVIEW: &str = "sidecar-injector.dapr.io/preview";
 /// Max characters of a JSON parser's error that an answer repeats.
 const MAX_ERROR: usize = 300;
-/// Size of a pod's JSON, in bytes, below which the injector adds the annotation that explains a skipped injection.
-/// Kubernetes limits all annotations together to 256 KiB, so a smaller pod certainly has room for it.
+/// Size of a pod's JSON, in bytes, below which the annotation of a skipped injection has the reason. Kubernetes limits
+/// all annotations together to 256 KiB, so a smaller pod certainly has room for it.
 const MAX_ANNOTATED: usize = 250 << 10;
 
 /// The result of a review: the answer for the API server, and information for logs, metrics and Events.
@@ -125,11 +125,12 @@ fn refuse_user(request: &Request<'_>) -> Decision {
 }
 
 /// Admits the pod without a sidecar. The reason is also written into an annotation of the pod, because its controller
-/// drops admission warnings. A very large or unreadable pod gets no annotation.
+/// drops admission warnings. For a very large pod the annotation is empty, but it still tells the guard that the
+/// injector has seen the pod.
 fn skip(request: &Request<'_>, outcome: Outcome, finding: PodFinding) -> Decision {
     let has_annotations = |pod: &&RawValue| matches!(Enabled::of(pod), Ok(Enabled::Yes | Enabled::Almost(_)));
-    let pod = request.object.filter(|pod| pod.get().len() < MAX_ANNOTATED).filter(has_annotations);
-    let patch = pod.map(|_| Patch::default().annotated(SKIPPED, &finding.to_string()));
+    let reason = |pod: &RawValue| if pod.get().len() < MAX_ANNOTATED { finding.to_string() } else { String::new() };
+    let patch = request.object.filter(has_annotations).map(|pod| Patch::default().annotated(SKIPPED, &reason(pod)));
     Decision { patch, findings: vec![finding], ..outcome.into() }
 }
 

@@ -145,10 +145,11 @@ mod tests {
     use super::*;
 
     /// Variables of the injector itself, and those that combine several values.
-    const OTHERS: [&str; 14] = [
+    const OTHERS: [&str; 15] = [
         "DAPR_TRUST_ANCHORS_FILE",
         "DAPR_SENTRY_ADDRESS",
         "DAPRCP_INJECTOR_ADVICE",
+        "DAPRCP_INJECTOR_LAST_WEBHOOK",
         "DAPRCP_INJECTOR_WATCH_NAMESPACE",
         "SIDECAR_IMAGE",
         "DAPRCP_INJECTOR_NATIVE_SIDECAR_FIRST",

@@ -111,11 +111,12 @@ async fn a_pod_refused_its_sidecar_is_changed_only_by_the_warning_annotation() {
 }
 
 #[tokio::test]
-async fn the_warning_annotation_respects_the_size_limit_of_annotations() {
-    let text = "x".repeat(250 << 10);
-    let answer = answer_to(review(&json!({"dapr.io/enabled": "yes", "text": text}), CONTROLLER)).await;
-    let response = &answer["response"];
-    assert_eq!((&response["allowed"], &response["patch"]), (&json!(true), &Value::Null));
+async fn a_skipped_pod_without_room_for_the_reason_is_still_marked_for_the_guard() {
+    let text = "x".repeat((256 << 10) - 100);
+    let mut answer = answer_to(review(&json!({"dapr.io/enabled": "true", "text": text}), "jane")).await;
+    assert_eq!(answer["response"]["allowed"], true);
+    let mark = json!({"op": "add", "path": "/metadata/annotations/sidecar-injector.dapr.io~1skipped", "value": ""});
+    assert_eq!(crate::support::take_patch(&mut answer), Some(json!([mark])));
 }
 
 #[test]
