@@ -51,7 +51,7 @@ pub struct Args {
     #[arg(long, value_name = "NUMBER", default_value_t = 2048)]
     pub workers: u32,
     /// Serve `GET /backlog` on the metrics port. It tells any client how many jobs an app has.
-    #[arg(long, default_value_t = true)]
+    #[arg(long)]
     pub serve_backlog: bool,
     /// Connect each sidecar to one replica instead of all. Saves memory, but jobs wait longer if the replica fails.
     #[arg(long)]

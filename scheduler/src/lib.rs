@@ -261,7 +261,7 @@ async fn spawn_metrics(tasks: &mut TaskSet, config: &Config, registry: Registry)
     let backlog = Arc::<Backlog>::default();
     if let Some(port) = config.listen.metrics_port() {
         let listener = admin::listen(&config.listen.listen_address, port).await?;
-        let routes = if config.serve_backlog { backlog.routes() } else { axum::Router::new() };
+        let routes = if config.serve_backlog { backlog.routes() } else { Backlog::closed() };
         tasks
             .spawn("scheduler.metrics", |stop| admin::serve_metrics_beside(listener, Arc::new(registry), routes, stop));
     }

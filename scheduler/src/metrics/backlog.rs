@@ -56,6 +56,12 @@ impl Backlog {
         Router::new().route("/backlog", get(answer)).with_state(self.clone())
     }
 
+    /// The routes without `--serve-backlog`. They refuse, because the port answers any other path with the metrics.
+    pub fn closed() -> Router {
+        let reason = "/backlog is closed: the Helm value dapr_scheduler.serveBacklog opens it\n";
+        Router::new().route("/backlog", get((StatusCode::FORBIDDEN, reason)))
+    }
+
     pub fn open(&self, replica: &Replica) {
         self.replica.get_or_init(|| replica.clone());
     }

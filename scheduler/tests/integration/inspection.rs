@@ -89,7 +89,7 @@ async fn every_replica_tells_an_autoscaler_the_due_and_running_jobs_of_an_app() 
     let field = |name| manual.lines().find_map(|line| line.trim().strip_prefix(name)).expect("the manual has it");
     let (path, location) = (field("url: http://dapr-scheduler-server-a.dapr-system:9090"), field("valueLocation: "));
     let _one = crate::ONE_CLUSTER.lock().await;
-    let (replicas, _) = Replica::cluster().await;
+    let (replicas, _) = Replica::cluster_with(&["--serve-backlog"]).await;
     let mut sidecar = Sidecar { app_id: "cart".into(), ..replicas[0].sidecar().await };
     // A job that becomes due while the test waits would count without looking ahead.
     let path = &path.replace("shop", &sidecar.jobs().namespace).replace("withinSeconds=60", "withinSeconds=600");
@@ -126,9 +126,9 @@ async fn every_replica_tells_an_autoscaler_the_due_and_running_jobs_of_an_app() 
 }
 
 #[tokio::test]
-async fn the_backlog_can_be_turned_off() {
-    let scheduler = Replica::start(0, &[testkit::free_port()], &["--serve-backlog=false"]);
+async fn the_backlog_is_closed_by_default() {
+    let scheduler = Replica::start(0, &[testkit::free_port()], &[]);
     scheduler.until_metrics(&["dapr_scheduler_leader 1"]).await;
-    let (_, _, text) = get(scheduler.metrics, "/backlog?namespace=a&app=b", &[]).await.expect("an answer");
-    assert!(text.contains("dapr_scheduler_leader"), "like any other path, it has the metrics: {text}");
+    let (status, _, text) = get(scheduler.metrics, "/backlog?namespace=a&app=b", &[]).await.expect("an answer");
+    assert!(status == 403 && text.contains("serveBacklog"), "{status}: {text}");
 }
