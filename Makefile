@@ -253,7 +253,7 @@ chart: ## Package the chart with the registry of the images, and its CRDs: make 
 	cp -R charts/dapr $(PACKAGES)/dapr
 	$(if $(DIGESTS),cp $(DIGESTS) $(PACKAGES)/dapr/files/digests.yaml)
 	for file in Chart.yaml README.md values.yaml files/values-index.json; do \
-		sed 's|localhost/dapr|$(REGISTRY)|; s|^version: .*|version: $(CHART_VERSION)|; s|\(valuesVersion"*: "\)[^"]*|\1$(CHART_VERSION)|' \
+		sed 's|localhost/dapr|$(REGISTRY)|; s|^version: .*|version: $(CHART_VERSION)|' \
 			charts/dapr/$$file >$(PACKAGES)/dapr/$$file; \
 	done
 	$(HELM) show crds $(PACKAGES)/dapr >$(PACKAGES)/crds.yaml

@@ -1,14 +1,14 @@
 # Values of the Dapr control plane chart.
 #
-# Every key of upstream's chart has the same name, default and meaning here. Keys
-# that upstream does not have are marked "added". All keys may also be below one
-# top-level key `dapr:`, as in a values file for a parent chart. README.md
-# describes each key. Unknown keys are ignored, and listed in the notes that Helm
-# prints after an installation.
+# Every key of upstream's chart has the same name and meaning here, and all but
+# dapr_rbac.secretReader.enabled have the same default. Keys that upstream does not
+# have are marked "added". All keys may also be below one top-level key `dapr:`, as
+# in a values file for a parent chart. README.md describes each key. Unknown keys are
+# ignored, and listed in the notes that Helm prints after an installation.
 
-# The version of the chart. Do not set it: with `--reuse-values`, the chart
-# recognises by it whether the values are those of another version.
-valuesVersion: "1.19.3"
+# The default sidecar and the generation of the other defaults. Do not set it: with
+# `--reuse-values`, the chart recognises by it the defaults of an earlier release.
+valuesVersion: "1.19.3+defaults.2"
 
 global:
   # Registry and tag of `daprd` and of upstream's scheduler.
@@ -113,7 +113,7 @@ global:
   labels: {}
   # RuntimeDefault, Unconfined, or empty for the node's default.
   seccompProfile: RuntimeDefault
-  # added: true turns on networkPolicy.enabled, the injector's guard, and sidecars of the
+  # added: true turns on networkPolicy.enabled, the injector's guard `deny`, and sidecars of the
   # Pod Security level `restricted`. It turns off dapr_rbac.secretReader, and the operator
   # may read Secrets in dapr_operator.secretNamespaces only. Check before whether your
   # applications work with that.
@@ -148,7 +148,8 @@ global:
   # is true.
   allowDisruptiveUpgrade: false
   # added: Jobs before and after an upgrade apply the CRDs, and replace placement so
-  # that actors wait only seconds. They run only if there is something to do.
+  # that actors wait only seconds. A Job before an installation updates older CRDs. They
+  # run only if there is something to do.
   upgradeHooks: true
   # added: the state of the cluster, for `helm template` and GitOps tools, which render
   # without access to it: mtls.enabled, mtls.controlPlaneTrustDomain, trustAnchors (PEM).
@@ -180,8 +181,12 @@ dapr_rbac:
   # added: true: Kubernetes' roles edit and admin may read Dapr's resources, as
   # `kubectl dapr` needs it.
   aggregateToEdit: false
+  # A Role with which the ServiceAccount `default` reads all Secrets of a namespace. The
+  # release's namespace never gets it, because the key of the certificate authority is there.
   secretReader:
-    enabled: true
+    # Upstream's default is true. Empty: only if an upgrade finds the Role installed, or if
+    # `namespace` is not `default`.
+    enabled: ""
     namespace: default
   component: rbac
   serviceAccount:
@@ -375,16 +380,16 @@ dapr_sidecar_injector:
   webhookTimeoutSeconds: 5
   # added: false: the API server calls the injector for every pod, as with upstream's chart.
   webhookOnlyAnnotatedPods: true
-  # added: annotations of the injector's two webhook configurations.
+  # added: annotations of the injector's webhook configurations.
   webhookAnnotations: {}
   # added: checks the Dapr annotations of a Deployment or another workload when it is
   # applied. warn: the user gets a warning for each problem; deny: workloads whose pods
   # would have no working sidecar are refused as well; none: no check.
   advice: warn
-  # added: what the API server does with an annotated pod that has no sidecar, for example
-  # because the injector is down. deny: refuses the pod; warn: returns a warning and adds
-  # it to the audit log; none: nothing.
-  guard: none
+  # added: which pods the API server refuses if they ask for a sidecar and have none.
+  # denyUnseen: those that the injector never saw, for example because it is down; deny: also
+  # those that it has skipped; none: no pod, for installers who may not create admission policies.
+  guard: denyUnseen
   sidecarImagePullPolicy: IfNotPresent
   runAsNonRoot: true
   sidecarRunAsNonRoot: true
@@ -513,9 +518,9 @@ dapr_scheduler:
   # which rules out a rollback to a release that cannot. false: only when the scheduler
   # needs that format, or after a day.
   raiseFormat: false
-  # added: whether the port for metrics tells anybody how many jobs an app has, as an
+  # added: true: the port for metrics tells anybody how many jobs an app has, as an
   # autoscaler needs. No effect on upstream's scheduler.
-  serveBacklog: true
+  serveBacklog: false
   # added: true connects each sidecar to one replica instead of all. That saves memory in large
   # clusters, but a sidecar's jobs wait longer if its replica fails. No effect on upstream's scheduler.
   oneReplicaPerSidecar: false

@@ -18,6 +18,8 @@ spec:
           #   kubectl get configuration daprsystem -n dapr-system -o jsonpath='{.spec.mtls}'
           installed:
             mtls: {enabled: true, controlPlaneTrustDomain: cluster.local}
+        # Argo CD prunes an installed Role `secret-reader` of the namespace `default`, unless you ask for it:
+        # dapr_rbac: {secretReader: {enabled: true}}
   syncPolicy:
     automated: {prune: true, selfHeal: true}
     # Never add Replace=true, which empties the Secret with the certificate authority.

@@ -1,6 +1,6 @@
 # Replaces upstream's control plane with Flux. Keep the name, the namespace, releaseName, targetNamespace and
-# storageNamespace of your HelmRelease, also if they are unset: after a change Flux uninstalls the release, and with it
-# the certificate authority. Keep your values too, but not dapr_sentry.trustDomain.
+# storageNamespace of your HelmRelease, also if they are unset: after a change Flux uninstalls upstream's release, and with
+# it the certificate authority. Keep your values too, but not dapr_sentry.trustDomain.
 apiVersion: source.toolkit.fluxcd.io/v1
 kind: HelmRepository
 metadata: {name: dapr-control-plane, namespace: flux-system}

@@ -150,7 +150,7 @@ groups:
     for: 3m
     labels: {severity: warning}
     annotations:
-      summary: "No replica of the injector answers Prometheus. Without the injector, new pods get no sidecar."
+      summary: "No replica of the injector answers Prometheus. Without the injector, new pods that ask for a sidecar are refused."
       runbook_url: docs/monitoring.md#daprinjectordown
   - alert: DaprPodsWithoutSidecar
     expr: sum(increase(dapr_injector_reviews_total{outcome=~"denied|unlisted|almost_asked"}[10m])) > 0

@@ -4,6 +4,7 @@ dict "root" . "v" values "installed" the result of `dapr.lookUp`
 */}}
 {{- define "dapr.refuseDisruption" -}}
 {{- include "dapr.refuseSecondInstallation" . -}}
+{{- include "dapr.refuseForeignLeftover" . -}}
 {{- include "dapr.refuseMissingImages" . -}}
 {{- include "dapr.refuseDeletedCA" . -}}
 {{- include "dapr.refuseForgottenCA" . -}}
@@ -11,7 +12,7 @@ dict "root" . "v" values "installed" the result of `dapr.lookUp`
 {{- include "dapr.refuseLostNamespaces" . -}}
 {{- include "dapr.refuseOtherIdentity" . -}}
 {{- include "dapr.refuseLostJobs" . -}}
-{{- include "dapr.refuseOtherCA" (dict "given" .v.dapr_sentry.tls.root.certPEM "used" .installed.anchors) -}}
+{{- include "dapr.refuseOtherCA" . -}}
 {{- end -}}
 
 {{- define "dapr.refuseSecondInstallation" -}}
@@ -145,10 +146,10 @@ anybody who may create a Component could block them.
 {{- $mtls := .v.global.mtls -}}
 {{- $used := .installed.mtls -}}
 {{- if and (kindIs "bool" $used.enabled) (ne (toString $used.enabled) (toString $mtls.enabled)) -}}
-{{- fail (printf "global.mtls.enabled is %v, but the installed control plane has %v: running sidecars and those that start later could not call each other. Set it to %v, or set global.allowDisruptiveUpgrade=true and restart all applications" $mtls.enabled $used.enabled $used.enabled) -}}
+{{- fail (printf "global.mtls.enabled is %v, but the installed control plane has %v: running sidecars and those that start later could not call each other. Set it to %v, or set global.allowDisruptiveUpgrade=true and restart all applications%s" $mtls.enabled $used.enabled $used.enabled (include "dapr.orStartAnew" .)) -}}
 {{- end -}}
 {{- if and $used.controlPlaneTrustDomain (ne $used.controlPlaneTrustDomain $mtls.controlPlaneTrustDomain) -}}
-{{- fail (printf "global.mtls.controlPlaneTrustDomain (or dapr_sentry.trustDomain) is %s, but the installed control plane has %s: every running sidecar would refuse the control plane. Set it to %s, or set global.allowDisruptiveUpgrade=true and restart all applications" $mtls.controlPlaneTrustDomain $used.controlPlaneTrustDomain $used.controlPlaneTrustDomain) -}}
+{{- fail (printf "global.mtls.controlPlaneTrustDomain (or dapr_sentry.trustDomain) is %s, but the installed control plane has %s: every running sidecar would refuse the control plane. Set it to %s, or set global.allowDisruptiveUpgrade=true and restart all applications%s" $mtls.controlPlaneTrustDomain $used.controlPlaneTrustDomain $used.controlPlaneTrustDomain (include "dapr.orStartAnew" .)) -}}
 {{- end -}}
 {{- end -}}
 
@@ -160,10 +161,11 @@ anybody who may create a Component could block them.
 {{- end -}}
 {{- end -}}
 
-{{/* dict "given" trust anchors in the values "used" those of the cluster, both PEM or empty. */}}
 {{- define "dapr.refuseOtherCA" -}}
-{{- if and .given .used (ne (include "dapr.rootKeys" .given) (include "dapr.rootKeys" .used)) -}}
-{{- fail (printf "dapr_sentry.tls.root.certPEM has the certificate %s, but sidecars trust ca.crt of Secret dapr-trust-bundle, %s: they would refuse the control plane. Remove dapr_sentry.tls from the values to keep the current certificate authority, or set global.allowDisruptiveUpgrade=true and restart all applications. (The fingerprints are SHA-256 of the first certificate.)" (include "dapr.fingerprint" .given) (include "dapr.fingerprint" .used)) -}}
+{{- $given := .v.dapr_sentry.tls.root.certPEM -}}
+{{- $used := .installed.anchors -}}
+{{- if and $given $used (ne (include "dapr.rootKeys" $given) (include "dapr.rootKeys" $used)) -}}
+{{- fail (printf "dapr_sentry.tls.root.certPEM has the certificate %s, but sidecars trust ca.crt of Secret dapr-trust-bundle, %s: they would refuse the control plane. (The fingerprints are SHA-256 of the first certificate.) Remove dapr_sentry.tls from the values to keep the current certificate authority, or set global.allowDisruptiveUpgrade=true and restart all applications%s" (include "dapr.fingerprint" $given) (include "dapr.fingerprint" $used) (include "dapr.orStartAnew" .)) -}}
 {{- end -}}
 {{- end -}}
 

@@ -46,8 +46,9 @@ annotations:
 {{- end }}
 {{- end -}}
 
-{{/* Annotations with which Argo CD neither prunes an object that the chart no longer renders, nor reports it as drift. */}}
-{{- define "dapr.neverPruned" -}}
+{{/* Annotations of an object that outlives the release. Helm and Argo CD keep it, and Argo CD reports no drift for it. */}}
+{{- define "dapr.kept" -}}
+helm.sh/resource-policy: keep
 argocd.argoproj.io/sync-options: Prune=false
 argocd.argoproj.io/compare-options: IgnoreExtraneous
 {{- end -}}

@@ -6,9 +6,11 @@ uses, cannot; global.installed and dapr_placement.volumeclaims.enabled describe 
 {{/*
 dict "root" . "v" values "installed" dict: fills `installed` with
   owner      name and namespace of the release that has the cluster-wide objects
-  mtls       enabled and controlPlaneTrustDomain of the control plane's Configuration
+  mtls       enabled and controlPlaneTrustDomain of the control plane that runs, or that was uninstalled
   anchors    current trust anchors, PEM
   bundle     metadata of the Secret with the certificate authority
+  bundleData `data` of that Secret
+  isLeftover whether that Secret exists without a sentry, as after `helm uninstall`
   sentry     whose sentry runs, `rust` or `upstream`; `upstream` also if there is none
   image      image of the running operator
   sidecar    image that the running injector adds
@@ -28,11 +30,16 @@ dict "root" . "v" values "installed" dict: fills `installed` with
 {{- if and $config.dapr_config_chart_included (.root.Capabilities.APIVersions.Has "dapr.io/v1alpha1/Configuration") -}}
 {{- $mtls = dig "spec" "mtls" dict (lookup "dapr.io/v1alpha1" "Configuration" $namespace $config.dapr_default_system_config_name) -}}
 {{- end -}}
-{{- $_ := set $installed "mtls" (default (default dict $said.mtls) $mtls) -}}
 {{- $bundle := lookup "v1" "Secret" $namespace "dapr-trust-bundle" -}}
 {{- $_ := set $installed "bundle" (dig "metadata" dict $bundle) -}}
+{{- $_ := set $installed "bundleData" (dig "data" dict $bundle) -}}
 {{- $_ := set $installed "anchors" (default (default "" $said.trustAnchors) (dig "data" (include "dapr.anchorsName" .v) "" $bundle | b64dec)) -}}
 {{- $sentry := lookup "apps/v1" "Deployment" $namespace "dapr-sentry" -}}
+{{- $_ := set $installed "isLeftover" (and (not (empty $bundle)) (empty $sentry)) -}}
+{{- if and $installed.isLeftover $installed.bundleData (not $mtls) -}}
+{{- $mtls = lookup "v1" "ConfigMap" $namespace "dapr-trust-bundle" | dig "metadata" "annotations" "dapr.io/mtls" "{}" | fromJson -}}
+{{- end -}}
+{{- $_ := set $installed "mtls" (default (default dict $said.mtls) $mtls) -}}
 {{- $_ := set $installed "sentry" (dig "spec" "template" "metadata" "labels" "dapr.io/implementation" "upstream" $sentry) -}}
 {{- $_ := set $installed "hasAuthority" (contains "DAPRCP_SENTRY_EXTERNAL_TRUST_ANCHORS" (toJson $sentry.spec)) -}}
 {{- range dig "spec" "template" "spec" "containers" list (lookup "apps/v1" "Deployment" $namespace "dapr-operator") -}}

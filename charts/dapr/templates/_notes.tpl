@@ -12,6 +12,13 @@ Documentation: https://docs.dapr.io
 {{- include "dapr.valueWarnings" . }}
 {{- include "dapr.sidecarNotes" . }}
 {{- include "dapr.hookNotes" . }}
+{{- include "dapr.secretReaderNotes" .V.dapr_rbac.secretReader }}
+{{- with .V.replacedDefaults }}
+
+These values are defaults of the chart whose values are reused, so the new defaults apply instead:
+{{ join "\n" . | indent 4 }}
+To keep one, upgrade with --reset-then-reuse-values, and --set it.
+{{- end }}
 {{- if include "dapr.schedulerServesPlacement" .V }}
 
 The scheduler places actors, also for sidecars before 1.19. Placement is not installed.
@@ -124,8 +131,21 @@ To keep the old sidecar, upgrade with --reset-then-reuse-values --set global.tag
 {{- define "dapr.hookNotes" -}}
 {{- if and (include "dapr.upgradeSteps" . | fromJson) (not (include "dapr.canRunHooks" .)) }}
 
-> Warning: no upgrade hooks ran, because dapr_operator.image.name or global.controlPlane.tag
+> Warning: no hooks ran, because dapr_operator.image.name or global.controlPlane.tag
 > names an image that may lack the hooks. Apply the CRDs of this chart yourself.
+{{- end }}
+{{- end -}}
+
+{{- define "dapr.secretReaderNotes" -}}
+{{- if .isWithheld }}
+
+> Warning: the release's namespace gets no Role secret-reader, because apps could read the key of
+> the certificate authority with it. If they had that Role, replace the root and retire the old one.
+> For an app that is refused a Secret, `kubectl dapr apps` prints a narrower Role.
+{{- else if .isKept }}
+
+The installed Role secret-reader stays. With it, the ServiceAccount default reads all Secrets of the
+namespace default. If no app needs that, set dapr_rbac.secretReader.enabled=false.
 {{- end }}
 {{- end -}}
 

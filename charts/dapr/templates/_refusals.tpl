@@ -13,6 +13,7 @@ dict "root" . "v" values "installed" the result of `dapr.lookUp`
 {{- include "dapr.refuseSilentMetrics" .v.global.prometheus -}}
 {{- include "dapr.refuseReservedKeys" .v -}}
 {{- include "dapr.refuseMissingNamespaces" .v -}}
+{{- include "dapr.refuseExpiredLeftover" . -}}
 {{- if not .v.global.allowDisruptiveUpgrade }}{{ include "dapr.refuseDisruption" . }}{{ end -}}
 {{- end -}}
 

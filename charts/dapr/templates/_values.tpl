@@ -24,6 +24,7 @@ Neither .Values nor the values of a parent chart are changed.
 {{- $missing := dict "into" $v "defaults" $index.defaults "known" $index.known "without" $without -}}
 {{- include "dapr.fill" $missing -}}
 {{- include "dapr.resolveOldTag" (dict "v" $v "default" $index.defaults.global.tag) -}}
+{{- include "dapr.resolveFormerDefaults" (dict "v" $v "defaults" $index.defaults) -}}
 {{- with .Values.dapr -}}
 {{- include "dapr.refuseConflict" (dict "nested" . "top" $v "defaults" $index.defaults "path" "") -}}
 {{- include "dapr.overlay" (dict "into" $v "from" .) -}}
@@ -37,6 +38,8 @@ Neither .Values nor the values of a parent chart are changed.
 {{- include "dapr.resolveDnsSuffix" $v.global -}}
 {{- include "dapr.resolveNamespaces" (dict "rbac" $v.global.rbac "own" .Release.Namespace) -}}
 {{- include "dapr.resolveHardened" $v -}}
+{{- include "dapr.resolveGuard" (dict "root" . "v" $v) -}}
+{{- include "dapr.resolveSecretReader" (dict "release" .Release "reader" $v.dapr_rbac.secretReader) -}}
 {{- /* Only a release has this file. Its digests are no values, because `--reuse-values` would keep them. */ -}}
 {{- $own := $v.global.controlPlane -}}
 {{- $_ := set $own "digests" (and $own.pinDigests (.Files.Get "files/digests.yaml" | fromYaml) | default dict) -}}
@@ -176,6 +179,27 @@ Replaces defaults of upstream's older charts, which `--reuse-values` keeps. dict
 {{- end -}}
 {{- end -}}
 
+{{/*
+Replaces the unsafe defaults of an earlier release of this chart, which `--reuse-values` keeps as if the user had set
+them, and lists them in `replacedDefaults`. dict "v" values "defaults" of this chart
+*/}}
+{{- define "dapr.resolveFormerDefaults" -}}
+{{- $replaced := list -}}
+{{- if not (contains "+defaults." (toString .v.valuesVersion)) -}}
+{{- range $path, $former := dict "dapr_sidecar_injector.guard" "none" "dapr_scheduler.serveBacklog" true -}}
+{{- $keys := splitList "." $path -}}
+{{- $values := $.v -}}
+{{- $defaults := $.defaults -}}
+{{- range initial $keys }}{{ $values = index $values . }}{{ $defaults = index $defaults . }}{{ end -}}
+{{- if eq (index $values (last $keys)) $former -}}
+{{- $_ := set $values (last $keys) (index $defaults (last $keys)) -}}
+{{- $replaced = append $replaced (printf "%s=%v" $path $former) -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+{{- $_ := set .v "replacedDefaults" $replaced -}}
+{{- end -}}
+
 {{/* Adds the dot that must separate the suffix from the name before it. */}}
 {{- define "dapr.resolveDnsSuffix" -}}
 {{- $suffix := toString .dnsSuffix -}}
@@ -200,10 +224,40 @@ the list is empty.
 {{- $_ := set .global.networkPolicy "enabled" true -}}
 {{- $_ := set .dapr_rbac.secretReader "enabled" false -}}
 {{- $_ := set .dapr_sidecar_injector "sidecarDropALLCapabilities" true -}}
-{{- if eq .dapr_sidecar_injector.guard "none" }}{{ $_ := set .dapr_sidecar_injector "guard" "deny" }}{{ end -}}
+{{- $_ := set .dapr_sidecar_injector "guard" "deny" -}}
 {{- $profile := dict "dapr.io/sidecar-seccomp-profile-type" "RuntimeDefault" -}}
 {{- $_ := set .dapr_sidecar_injector "annotationDefaults" (merge dict .dapr_sidecar_injector.annotationDefaults $profile) -}}
 {{- end -}}
+{{- end -}}
+
+{{/*
+Sets `seesEveryPod` if the injector gives each pod that asks for a sidecar either one or the reason why not, even if
+another webhook has annotated that pod. Only then can the default guard tell that the injector was away. Upstream's
+injector gives no reason, and Kubernetes before 1.30 lacks the API. dict "root" . "v" values
+*/}}
+{{- define "dapr.resolveGuard" -}}
+{{- $injector := .v.dapr_sidecar_injector -}}
+{{- $isOurs := not (include "dapr.mayBeUpstreams" (dict "global" .v.global "name" $injector.injectorImage.name)) -}}
+{{- $_ := set $injector "seesEveryPod" (and $isOurs (semverCompare ">=1.30.0-0" .root.Capabilities.KubeVersion.Version)) -}}
+{{- if and (eq $injector.guard "denyUnseen") (not $injector.seesEveryPod) }}{{ $_ := set $injector "guard" "none" }}{{ end -}}
+{{- end -}}
+
+{{/*
+Sets `enabled` to whether the Role for Secrets is rendered. `isKept` says that an upgrade has found it installed, and
+`isWithheld` that it would be in the namespace of the certificate authority. dict "release" .Release "reader" its values
+*/}}
+{{- define "dapr.resolveSecretReader" -}}
+{{- $reader := .reader -}}
+{{- $namespace := toString (default .release.Namespace $reader.namespace) -}}
+{{- if kindIs "string" $reader.enabled -}}
+{{- if and .release.IsUpgrade (eq $namespace "default") -}}
+{{- $binding := lookup "rbac.authorization.k8s.io/v1" "RoleBinding" $namespace "dapr-secret-reader" -}}
+{{- $_ := set $reader "isKept" (eq (dig "metadata" "annotations" "meta.helm.sh/release-name" "" $binding) .release.Name) -}}
+{{- end -}}
+{{- $_ := set $reader "enabled" (or $reader.isKept (ne $namespace "default")) -}}
+{{- end -}}
+{{- $_ := set $reader "isWithheld" (and $reader.enabled (eq $namespace .release.Namespace)) -}}
+{{- $_ := set $reader "enabled" (and $reader.enabled (not $reader.isWithheld)) -}}
 {{- end -}}
 
 {{/*

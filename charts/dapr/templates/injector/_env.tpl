@@ -63,6 +63,10 @@ upstream's image would refuse unknown flags. */}}
 - name: DAPRCP_INJECTOR_ANNOTATION_FLAGS
   value: {{ toJson . | quote }}
 {{- end }}
+{{- if $values.seesEveryPod }}
+- name: DAPRCP_INJECTOR_LAST_WEBHOOK
+  value: {{ include "dapr.lastWebhook" . }}
+{{- end }}
 - name: DAPRCP_INJECTOR_ADVICE
   value: {{ $values.advice | quote }}
 {{- with rest $values.global.rbac.namespaces }}

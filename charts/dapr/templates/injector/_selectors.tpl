@@ -9,3 +9,13 @@ objectSelector:
   {{- toYaml . | nindent 2 }}
 {{- end }}
 {{- end -}}
+
+{{/* CEL: whether the pod asks for a sidecar and has none. */}}
+{{- define "dapr.lacksSidecar" -}}
+object.metadata.?annotations[?'dapr.io/enabled'].orValue('').lowerAscii() == 'true' && !(object.spec.?containers.orValue([]) + object.spec.?initContainers.orValue([])).exists(it, it.name == 'daprd')
+{{- end -}}
+
+{{/* CEL: whether the injector has seen the pod, and has decided to give it no sidecar. */}}
+{{- define "dapr.wasSkipped" -}}
+object.metadata.?annotations[?'sidecar-injector.dapr.io/skipped'].hasValue()
+{{- end -}}

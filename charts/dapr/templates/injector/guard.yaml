@@ -8,6 +8,9 @@ metadata:
   labels:
     app: dapr-sidecar-injector
     {{- include "dapr.labels" . | nindent 4 }}
+  annotations:
+    # Argo CD applies it before the workloads of a parent chart.
+    argocd.argoproj.io/sync-wave: "-1"
 # The API server evaluates this policy itself, after all mutating webhooks, so it works without the injector.
 spec:
   matchConstraints:
@@ -18,13 +21,10 @@ spec:
       operations: ["CREATE"]
     {{- include "dapr.injectorSelectors" . | nindent 4 }}
   matchConditions:
-  - name: asks-for-a-sidecar
-    expression: "object.metadata.?annotations[?'dapr.io/enabled'].orValue('').lowerAscii() == 'true'"
-  variables:
-  - name: containers
-    expression: "object.spec.containers + object.spec.?initContainers.orValue([])"
+  - name: lacks-its-sidecar
+    expression: {{ include "dapr.lacksSidecar" . | quote }}
   validations:
-  - expression: "variables.containers.exists(container, container.name == 'daprd')"
+  - expression: {{ ternary "false" (include "dapr.wasSkipped" .) (eq .Values.guard "deny") | quote }}
     messageExpression: >-
       'the pod has no Dapr sidecar: ' +
       object.metadata.annotations[?'sidecar-injector.dapr.io/skipped'].orValue('the injector did not answer')
@@ -36,8 +36,11 @@ metadata:
   labels:
     app: dapr-sidecar-injector
     {{- include "dapr.labels" . | nindent 4 }}
+  annotations:
+    # Argo CD applies it before the workloads of a parent chart.
+    argocd.argoproj.io/sync-wave: "-1"
 spec:
   policyName: dapr-sidecar-injector
-  validationActions: {{ ternary "[Deny]" "[Warn, Audit]" (eq .Values.guard "deny") }}
+  validationActions: [Deny]
 {{- end }}
 {{- end }}

@@ -1,42 +1,24 @@
 {{- include "dapr.prepare" . }}
 {{- with .Scope.dapr_sidecar_injector }}
 {{- if .Values.enabled }}
-apiVersion: admissionregistration.k8s.io/v1
-kind: MutatingWebhookConfiguration
-metadata:
-  name: dapr-sidecar-injector
-  labels:
-    app: dapr-sidecar-injector
-    {{- include "dapr.labels" . | nindent 4 }}
-  {{- with .Values.webhookAnnotations }}
-  annotations:
-    {{- include "dapr.merged" (list .) | nindent 4 }}
-  {{- end }}
-# The injector writes the caBundle of the first webhook, so add none before it.
-webhooks:
-- name: sidecar-injector.dapr.io
-  reinvocationPolicy: IfNeeded
-  clientConfig:
-    service:
-      namespace: {{ .Release.Namespace }}
-      name: dapr-sidecar-injector
-      path: "/mutate"
-  rules:
-  - apiGroups: [""]
-    apiVersions: ["v1"]
-    resources: ["pods"]
-    operations: ["CREATE"]
-  failurePolicy: {{ .Values.webhookFailurePolicy }}
-  timeoutSeconds: {{ .Values.webhookTimeoutSeconds }}
-  sideEffects: None
-  admissionReviewVersions: ["v1", "v1beta1"]
+{{ include "dapr.injectionWebhook" (dict "scope" . "name" "dapr-sidecar-injector") }}
   {{- if and .Values.webhookOnlyAnnotatedPods (semverCompare ">=1.30.0-0" .Capabilities.KubeVersion.Version) }}
   # Any value of the annotation, because the injector warns about values that look like `true`.
   matchConditions:
   - name: dapr-enabled-annotation
     expression: "has(object.metadata.annotations) && 'dapr.io/enabled' in object.metadata.annotations"
   {{- end }}
-  {{- include "dapr.injectorSelectors" . | nindent 2 }}
+{{- if .Values.seesEveryPod }}
+---
+# The API server calls webhooks in the order of these names, and never returns to one that it has left out. So this one
+# comes last, for pods that another webhook has annotated or labelled in between.
+{{ include "dapr.injectionWebhook" (dict "scope" . "name" (include "dapr.lastWebhook" .)) }}
+  matchConditions:
+  - name: lacks-its-sidecar
+    expression: {{ include "dapr.lacksSidecar" . | quote }}
+  - name: unseen
+    expression: {{ print "!" (include "dapr.wasSkipped" .) | quote }}
+{{- end }}
 {{- if ne .Values.advice "none" }}
 ---
 apiVersion: admissionregistration.k8s.io/v1
@@ -87,5 +69,44 @@ webhooks:
       .exists(part, has(part.metadata.annotations) && part.metadata.annotations.exists(key, key.startsWith('dapr.io/')))
   {{- include "dapr.injectorSelectors" . | nindent 2 }}
 {{- end }}
+{{- end }}
+{{- end }}
+
+{{- define "dapr.lastWebhook" }}zzzzzzzz-dapr-sidecar-injector{{ end }}
+
+{{- /* dict "scope" . "name" name: a webhook configuration that sends new pods to the injector. Conditions may follow. */}}
+{{- define "dapr.injectionWebhook" }}
+{{- $name := .name }}
+{{- with .scope -}}
+apiVersion: admissionregistration.k8s.io/v1
+kind: MutatingWebhookConfiguration
+metadata:
+  name: {{ $name }}
+  labels:
+    app: dapr-sidecar-injector
+    {{- include "dapr.labels" . | nindent 4 }}
+  {{- with .Values.webhookAnnotations }}
+  annotations:
+    {{- include "dapr.merged" (list .) | nindent 4 }}
+  {{- end }}
+# The injector writes the caBundle of the first webhook, so add none before it.
+webhooks:
+- name: sidecar-injector.dapr.io
+  reinvocationPolicy: IfNeeded
+  clientConfig:
+    service:
+      namespace: {{ .Release.Namespace }}
+      name: dapr-sidecar-injector
+      path: "/mutate"
+  rules:
+  - apiGroups: [""]
+    apiVersions: ["v1"]
+    resources: ["pods"]
+    operations: ["CREATE"]
+  failurePolicy: {{ .Values.webhookFailurePolicy }}
+  timeoutSeconds: {{ .Values.webhookTimeoutSeconds }}
+  sideEffects: None
+  admissionReviewVersions: ["v1", "v1beta1"]
+  {{- include "dapr.injectorSelectors" . | nindent 2 }}
 {{- end }}
 {{- end }}

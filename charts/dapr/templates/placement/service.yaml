@@ -47,8 +47,7 @@ metadata:
     {{- include "dapr.labels" . | nindent 4 }}
   annotations:
     # Running sidecars still need it after a rollback to a chart without it.
-    helm.sh/resource-policy: keep
-    {{- include "dapr.neverPruned" . | nindent 4 }}
+    {{- include "dapr.kept" . | nindent 4 }}
 spec:
   selector:
     {{- toYaml $selector | nindent 4 }}

@@ -9,7 +9,7 @@ rules:
 - apiGroups: ["admissionregistration.k8s.io"]
   resources: ["mutatingwebhookconfigurations"{{ if ne $.V.dapr_sidecar_injector.advice "none" }}, "validatingwebhookconfigurations"{{ end }}]
   verbs: ["list", "watch", "patch"]
-  resourceNames: ["dapr-sidecar-injector"]
+  resourceNames: ["dapr-sidecar-injector"{{ if $.V.dapr_sidecar_injector.seesEveryPod }}, {{ include "dapr.lastWebhook" . | quote }}{{ end }}]
 # Annotations of a Namespace are defaults for its pods.
 - apiGroups: [""]
   resources: ["namespaces"]
@@ -49,7 +49,8 @@ rules:
 - apiGroups: [""]
   resources: ["events"]
   verbs: ["create"]
-# The injector checks that a pod's controller exists, before it creates an Event or adds the containers of Components.
+# The injector checks that a pod's controller exists, before it creates an Event, or adds default variables or the
+# containers of Components.
 - apiGroups: [""]
   resources: ["replicationcontrollers"]
   verbs: ["get"]

@@ -108,8 +108,8 @@ set only if its value is not the default.
 {{- if not $values.autoRepair }}
 - "--auto-repair=false"
 {{- end }}
-{{- if not $values.serveBacklog }}
-- "--serve-backlog=false"
+{{- if $values.serveBacklog }}
+- "--serve-backlog=true"
 {{- end }}
 {{- if $values.oneReplicaPerSidecar }}
 - "--one-replica-per-sidecar=true"

@@ -2,8 +2,17 @@
 {{- with .Scope.dapr_sentry }}
 {{- $tls := .Values.tls }}
 {{- $names := .Values.global.issuerFilenames }}
+{{- $keys := list (default "issuer.crt" $names.cert) (default "issuer.key" $names.key) (include "dapr.anchorsName" .Values) }}
+{{- $data := dict }}
+{{- if $tls.root.certPEM }}
+{{- range $i, $pem := list $tls.issuer.certPEM $tls.issuer.keyPEM $tls.root.certPEM }}{{ $_ := set $data (index $keys $i) (b64enc $pem) }}{{ end }}
+{{- else if and .Installed.isLeftover (dig "annotations" "dapr.io/ca-in-values" "" .Installed.bundle) }}
+{{- /* Server-side apply would delete what the former values have written, and no sentry runs that could restore it. */}}
+{{- $data = pick .Installed.bundleData (index $keys 0) (index $keys 1) (index $keys 2) }}
+{{- end }}
 # Sentry has no right to create these two objects, and writes only their `data`. Without
 # certificates in the values, `data` is not rendered, so an upgrade keeps what sentry wrote.
+# Both outlive the release, because running sidecars trust only this certificate authority.
 {{- if not $tls.external }}
 apiVersion: v1
 kind: Secret
@@ -14,14 +23,12 @@ metadata:
     app: dapr-sentry
     {{- include "dapr.labels" . | nindent 4 }}
   annotations:
-    {{- include "dapr.neverPruned" . | nindent 4 }}
-{{- if and $tls.issuer.certPEM $tls.issuer.keyPEM $tls.root.certPEM }}
+    {{- include "dapr.kept" . | nindent 4 }}
+{{- with $data }}
     # Sentry does not rotate it unasked, because the next upgrade or rollback would restore it.
     dapr.io/ca-in-values: "true"
 data:
-  {{ default "issuer.crt" $names.cert }}: {{ b64enc $tls.issuer.certPEM }}
-  {{ default "issuer.key" $names.key }}: {{ b64enc $tls.issuer.keyPEM }}
-  {{ include "dapr.anchorsName" .Values }}: {{ b64enc $tls.root.certPEM }}
+  {{- toYaml . | nindent 2 }}
 {{- end }}
 ---
 {{- end }}
@@ -33,6 +40,10 @@ metadata:
   labels:
     app: dapr-sentry
     {{- include "dapr.labels" . | nindent 4 }}
+  annotations:
+    {{- include "dapr.kept" . | nindent 4 }}
+    # For the next installation, because the Configuration with these settings is deleted with the release.
+    dapr.io/mtls: {{ pick .Values.global.mtls "enabled" "controlPlaneTrustDomain" | toJson | quote }}
 {{- if $tls.root.certPEM }}
 data:
   {{ include "dapr.anchorsName" .Values }}: {{ toJson $tls.root.certPEM }}

@@ -1,17 +1,13 @@
 {{/*
-What the hooks of this upgrade have to do, as JSON. It is empty for an installation, and if the cluster cannot be read.
-  crds       true if an installed CRD is missing, or not that of this chart
+What the hooks of this installation or upgrade have to do, as JSON. It is empty if the cluster cannot be read.
+  crds       paths of the CRDs to apply
   placement  `replace` or `remove`, as for `operator upgrade --placement`; `keep` if only its Service must be restored
   scheduler  true if this control plane's scheduler replaces upstream's
 */}}
 {{- define "dapr.upgradeSteps" -}}
 {{- $steps := dict -}}
+{{- if .V.global.upgradeHooks }}{{ with include "dapr.outdatedCRDs" . | fromJsonArray }}{{ $_ := set $steps "crds" . }}{{ end }}{{ end -}}
 {{- if and .Release.IsUpgrade .V.global.upgradeHooks .Installed.image -}}
-{{- range $path, $_ := .Files.Glob "crds/*.yaml" -}}
-{{- $wanted := $.Files.Get $path | fromYaml -}}
-{{- $installed := lookup "apiextensions.k8s.io/v1" "CustomResourceDefinition" "" $wanted.metadata.name -}}
-{{- if ne (toJson $wanted.spec.versions) (dig "spec" "versions" list $installed | toJson) }}{{ $_ := set $steps "crds" true }}{{ end -}}
-{{- end -}}
 {{- $scheduler := default dict (get .Installed.sets "dapr-scheduler-server") -}}
 {{- $placesActors := contains "--placement-enabled=true" (dig "spec" "template" dict $scheduler | toJson) -}}
 {{- $placement := get .Installed.sets "dapr-placement-server" -}}
@@ -30,6 +26,45 @@ What the hooks of this upgrade have to do, as JSON. It is empty for an installat
 {{- if and (not $steps.placement) $isDiverted }}{{ $_ := set $steps "placement" "keep" }}{{ end -}}
 {{- end -}}
 {{ toJson $steps }}
+{{- end -}}
+
+{{/*
+The paths of the CRDs to apply, as a JSON list. An upgrade applies those that are missing or differ. An installation
+applies only those that lack a field, because the API server drops such a field, which can widen a grant. It leaves the
+others to Helm and its flag `--skip-crds`.
+*/}}
+{{- define "dapr.outdatedCRDs" -}}
+{{- $paths := list -}}
+{{- range $path, $_ := .Files.Glob "crds/*.yaml" -}}
+{{- $name := $.Files.Get $path | regexFind "[a-z]+[.]dapr[.]io" -}}
+{{- $installed := lookup "apiextensions.k8s.io/v1" "CustomResourceDefinition" "" $name | dig "spec" "versions" list -}}
+{{- $isUpgrade := and $.Release.IsUpgrade $.Installed.image -}}
+{{- if or $installed $isUpgrade -}}
+{{- $wanted := ($.Files.Get $path | fromYaml).spec.versions -}}
+{{- if and (ne (toJson $wanted) (toJson $installed)) (or $isUpgrade (include "dapr.lacksVersionOrField" (list $installed $wanted))) -}}
+{{- $paths = append $paths $path -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+{{ toJson $paths }}
+{{- end -}}
+
+{{/* Takes a list of two `spec.versions` of a CRD. Returns a text if the first lacks a version or a field of the second. */}}
+{{- define "dapr.lacksVersionOrField" -}}
+{{- $schemas := dict -}}
+{{- range first . }}{{ $_ := set $schemas .name .schema.openAPIV3Schema }}{{ end -}}
+{{- range last . }}{{ include "dapr.lacksField" (list (get $schemas .name) .schema.openAPIV3Schema) }}{{ end -}}
+{{- end -}}
+
+{{/* Takes a list of two OpenAPI schemas. Returns a text if the first is missing, or would drop a field of the second. */}}
+{{- define "dapr.lacksField" -}}
+{{- $has := first . -}}
+{{- if not $has -}}
+true
+{{- else if not (get $has "x-kubernetes-preserve-unknown-fields") -}}
+{{- range $name, $schema := (last .).properties }}{{ include "dapr.lacksField" (list (dig "properties" $name "" $has) $schema) }}{{ end -}}
+{{- range $key, $schema := pick (last .) "items" "additionalProperties" }}{{ include "dapr.lacksField" (list (get $has $key) $schema) }}{{ end -}}
+{{- end -}}
 {{- end -}}
 
 {{/* Takes a StatefulSet. Returns "true" if an earlier upgrade has ended between its hooks, otherwise nothing. */}}

@@ -4,7 +4,7 @@
 {{- if and $steps (include "dapr.canRunHooks" .) }}
 {{- $scope := .Scope.dapr_operator }}
 {{- $replaces := or $steps.placement $steps.scheduler }}
-{{- $before := list "pre-upgrade" }}
+{{- $before := list (ternary "pre-upgrade" "pre-install" .Release.IsUpgrade) }}
 {{- $all := ternary $before (append $before "post-upgrade") (not $replaces) }}
 {{- $labels := include "dapr.labels" $scope | fromYaml }}
 {{- $metadata := dict "name" "dapr-upgrade" "namespace" .Release.Namespace "labels" $labels }}
@@ -13,7 +13,7 @@
 {{- if $steps.crds }}
 {{- $files := dict }}
 {{- $names := list }}
-{{- range $path, $_ := .Files.Glob "crds/*.yaml" }}
+{{- range $path := $steps.crds }}
 {{- $definition := $.Files.Get $path | fromYaml }}
 {{- $_ := set $files (print $definition.metadata.name ".json") (toJson $definition) }}
 {{- $names = append $names $definition.metadata.name }}
@@ -59,7 +59,7 @@
 {{ include "dapr.hook" (set . "weight" 0) }}
 {{- end }}
 {{- range $event := $all }}
-{{- $job := dict "scope" $scope "steps" $steps "command" (ternary "prepare" "finish" (eq $event "pre-upgrade")) }}
+{{- $job := dict "scope" $scope "steps" $steps "command" (ternary "finish" "prepare" (eq $event "post-upgrade")) }}
 ---
 {{ include "dapr.hook" (dict "object" (include "dapr.upgradeJob" $job) "events" (list $event) "weight" 1) }}
 {{- end }}

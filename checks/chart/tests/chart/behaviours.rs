@@ -170,11 +170,11 @@ fn workers_tick_advance_and_broadcast_address_follow_their_values() {
 
 #[test]
 fn repair_format_and_namespace_quota_are_flags_only_if_changed_and_only_for_our_scheduler() {
-    let changed = "dapr_scheduler.autoRepair=false,dapr_scheduler.raiseFormat=true,dapr_scheduler.serveBacklog=false";
+    let changed = "dapr_scheduler.autoRepair=false,dapr_scheduler.raiseFormat=true,dapr_scheduler.serveBacklog=true";
     let cases: [(&str, &[&str]); 6] = [
         (DEFAULT, &[]),
         ("dapr_scheduler.autoRepair=null,dapr_scheduler.raiseFormat=null,dapr_scheduler.namespaceSpaceQuota=null", &[]),
-        (changed, &["--auto-repair=false", "--serve-backlog=false", "--raise-format=true"]),
+        (changed, &["--auto-repair=false", "--serve-backlog=true", "--raise-format=true"]),
         ("dapr_scheduler.namespaceSpaceQuota=256Mi", &["--namespace-space-quota=256Mi"]),
         ("dapr_scheduler.oneReplicaPerSidecar=true", &["--one-replica-per-sidecar=true"]),
         (&format!("{UPSTREAMS_SCHEDULER},{changed},dapr_scheduler.oneReplicaPerSidecar=true"), &[]),
@@ -380,20 +380,19 @@ fn two_values_give_the_webhook_upstreams_form() {
 }
 
 #[test]
-fn the_guard_checks_the_same_pods_as_the_webhook() {
-    let guards =
-        |objects: &Objects| objects.keys().filter(|(kind, ..)| kind.starts_with("ValidatingAdmission")).count();
-    assert_eq!(guards(&render(&[])), 0);
-    assert_eq!(guards(&render(&["--set", "dapr_sidecar_injector.guard=deny,dapr_sidecar_injector.enabled=false"])), 0);
-    for (guard, actions) in [("deny", json!(["Deny"])), ("warn", json!(["Warn", "Audit"]))] {
-        let selectors = "dapr_sidecar_injector.namespaceSelector.matchLabels.a=b,\
-                         dapr_sidecar_injector.objectSelector.matchLabels.c=d";
-        let objects = render(&["--set", selectors, "--set", &format!("dapr_sidecar_injector.guard={guard}")]);
-        let of = |kind: &str| object(&objects, kind, "dapr-sidecar-injector");
-        let binding = &of("ValidatingAdmissionPolicyBinding")["spec"];
-        assert_eq!(*binding, json!({ "policyName": "dapr-sidecar-injector", "validationActions": actions }));
-        let matched = &of("ValidatingAdmissionPolicy")["spec"]["matchConstraints"];
-        let webhook = &of("MutatingWebhookConfiguration")["webhooks"][0];
+fn the_guard_checks_the_same_pods_as_the_webhooks() {
+    let off = render(&["--set", "dapr_sidecar_injector.guard=deny,dapr_sidecar_injector.enabled=false"]);
+    assert!(!off.keys().any(|(kind, ..)| kind.starts_with("ValidatingAdmission")));
+    let selectors = "dapr_sidecar_injector.namespaceSelector.matchLabels.a=b,\
+                     dapr_sidecar_injector.objectSelector.matchLabels.c=d";
+    let objects = render(&["--set", selectors]);
+    let of = |kind: &str| object(&objects, kind, "dapr-sidecar-injector");
+    let binding = &of("ValidatingAdmissionPolicyBinding")["spec"];
+    assert_eq!(*binding, json!({ "policyName": "dapr-sidecar-injector", "validationActions": ["Deny"] }));
+    let matched = &of("ValidatingAdmissionPolicy")["spec"]["matchConstraints"];
+    let last = variable(container(&objects, "dapr-sidecar-injector"), "DAPRCP_INJECTOR_LAST_WEBHOOK").unwrap();
+    for name in ["dapr-sidecar-injector", last] {
+        let webhook = &object(&objects, "MutatingWebhookConfiguration", name)["webhooks"][0];
         assert_eq!(matched["resourceRules"], webhook["rules"]);
         for selector in ["namespaceSelector", "objectSelector"] {
             assert!(matched[selector].is_object() && matched[selector] == webhook[selector], "{matched}");

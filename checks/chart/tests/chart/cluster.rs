@@ -10,7 +10,9 @@ use serde_json::{Value, json};
 use crate::render::{NAMESPACE, Objects, refusal, render};
 
 /// Kind, where its group is served, plural, whether it is namespaced.
-const KINDS: [(&str, &str, &str, bool); 10] = [
+const KINDS: [(&str, &str, &str, bool); 12] = [
+    ("ConfigMap", "/api/v1", "configmaps", true),
+    ("RoleBinding", "/apis/rbac.authorization.k8s.io/v1", "rolebindings", true),
     ("CustomResourceDefinition", "/apis/apiextensions.k8s.io/v1", "customresourcedefinitions", false),
     ("Namespace", "/api/v1", "namespaces", false),
     ("Node", "/api/v1", "nodes", false),

@@ -142,6 +142,13 @@
 - object: MutatingWebhookConfiguration/dapr-sidecar-injector
   path: /webhooks/sidecar-injector.dapr.io/timeoutSeconds
   why: a node that is gone delays pods for 5 s instead of 10
+- object: ValidatingAdmissionPolicy*/dapr-sidecar-injector
+  why: no pod starts without its sidecar because the injector is away
+- object: MutatingWebhookConfiguration/zzzzzzzz-dapr-sidecar-injector
+  why: the first webhook's condition leaves out pods that another webhook annotates later
+- object: Deployment/dapr-sidecar-injector
+  path: /spec/template/spec/containers/dapr-sidecar-injector/env/DAPRCP_INJECTOR_LAST_WEBHOOK/*
+  why: the injector writes the CA bundle of that webhook too
 - object: ValidatingWebhookConfiguration/dapr-sidecar-injector
   why: the user who applies a workload gets warnings about its pods
 - object: Deployment/dapr-sidecar-injector
@@ -152,6 +159,10 @@
   why: the operator asks placement which sidecars are stranded
 - object: ValidatingWebhookConfiguration/dapr-operator
   why: the user who applies a resource gets warnings about the objects that it names and that do not exist
+
+# Nothing leaks by default.
+- object: Role*/*secret-reader
+  why: ordinary pods could read all Secrets of their namespace, and perhaps the key of the certificate authority
 
 # Rights that were added.
 - object: ClusterRole/dapr-operator-admin
@@ -173,7 +184,7 @@
   path: /rules//namespaces/*/get
   why: as the webhook; its selectors also look at labels of namespaces
 - object: ClusterRole/dapr-injector
-  path: /rules/admissionregistration.k8s.io/mutatingwebhookconfigurations/dapr-sidecar-injector/*
+  path: /rules/admissionregistration.k8s.io/mutatingwebhookconfigurations/*dapr-sidecar-injector/*
   why: the injector sees when its own webhook object is replaced and patches it again
 - object: ClusterRole/dapr-injector
   path: /rules/admissionregistration.k8s.io/validatingwebhookconfigurations/dapr-sidecar-injector/*
@@ -289,9 +300,9 @@
   why: keeps sentry from rotating a CA that the next upgrade would restore
 
 # GitOps.
-- object: Secret/dapr-trust-bundle
+- object: "*/dapr-trust-bundle"
   path: /metadata/annotations*
-  why: Argo CD must not prune the certificate authority
+  why: neither Helm nor Argo CD may delete the certificate authority
 - object: ConfigMap/dapr-chart-warnings
   why: Helm prints no notes of a subchart, so `kubectl dapr check` shows their warnings
 - object: ClusterRole*/dapr-injector

@@ -64,6 +64,7 @@ fn helm_renders_what_its_documented_commands_ask_for() {
                 chart_folder().display().to_string()
             }
             "values.yaml" => repository().join("e2e/acceptance/values.yaml").display().to_string(),
+            "production.yaml" => chart_folder().join("examples/production.yaml").display().to_string(),
             other => other.to_owned(),
         });
         let output = helm_template(flags);

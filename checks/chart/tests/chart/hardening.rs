@@ -125,9 +125,6 @@ fn one_value_turns_on_what_may_need_a_look_at_the_applications_first() {
     assert!(wide.contains("secrets") && !narrow.contains("secrets"), "{narrow}");
     singly.remove(&("ValidatingWebhookConfiguration".to_owned(), String::new(), "dapr-operator".to_owned())).unwrap();
     assert_eq!(hardened, singly);
-    let warning = render(&["--set", "global.hardened=true,dapr_sidecar_injector.guard=warn"]);
-    let actions = &object(&warning, "ValidatingAdmissionPolicyBinding", "dapr-sidecar-injector")["spec"];
-    assert_eq!(actions["validationActions"], json!(["Warn", "Audit"]), "what is set stays");
 }
 
 #[test]

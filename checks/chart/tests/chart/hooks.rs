@@ -98,17 +98,40 @@ fn only_the_first_hook_does_without_a_critical_priority_class_and_only_if_that_i
     assert_eq!(classes("", "high"), [true, true]);
 }
 
+/// The CRDs that the first hook gets.
+fn applied(hooks: &Objects) -> Vec<Value> {
+    let files = object(hooks, "ConfigMap", "dapr-upgrade")["data"].as_object().unwrap();
+    files.values().map(|file| serde_json::from_str(file.as_str().unwrap()).unwrap()).collect()
+}
+
 #[test]
-fn a_missing_or_other_definition_brings_all_of_them() {
+fn an_installation_applies_only_definitions_that_lack_a_field() {
+    let install = |change: &dyn Fn(&mut Value), flags: &[&str]| {
+        let mut left = definitions().remove(0);
+        change(&mut left["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"]["properties"]);
+        let mut objects = Cluster::with([&left]).render(flags);
+        objects.retain(|_, object| object["metadata"]["annotations"]["helm.sh/hook"] == "pre-install");
+        objects
+    };
+    let older = |fields: &mut Value| {
+        fields["metadata"]["items"]["properties"].as_object_mut().unwrap().remove("envRef").unwrap();
+    };
+    let hooks = install(&older, &[]);
+    assert_eq!(commands(&hooks), ["prepare --placement=keep --crds=/crds"]);
+    assert_eq!(applied(&hooks), definitions()[..1]);
+    assert_eq!(install(&older, &["--set=global.upgradeHooks=false"]), Objects::new());
+    assert_eq!(install(&|fields| fields["later"] = json!({ "type": "string" }), &[]), Objects::new());
+    assert_eq!(install(&|fields| fields["type"]["maxLength"] = 9.into(), &[]), Objects::new());
+}
+
+#[test]
+fn an_upgrade_applies_a_missing_or_other_definition() {
     let (installed, mut other) = (render(&["--set", REGISTRY]), definitions());
     other[0]["spec"]["versions"][0]["schema"] = json!({});
     for found in [&other, &definitions()[1..]] {
         let hooks = hooks(&installed, found, &[]);
         assert_eq!(commands(&hooks), ["prepare --placement=keep --crds=/crds"]);
-        let files = object(&hooks, "ConfigMap", "dapr-upgrade")["data"].as_object().unwrap();
-        let applied: Vec<Value> =
-            files.values().map(|it| serde_json::from_str(it.as_str().unwrap()).unwrap()).collect();
-        assert!(definitions().iter().all(|definition| applied.contains(definition)));
+        assert_eq!(applied(&hooks), definitions()[..1]);
         assert!(hooks.keys().all(|(kind, ..)| kind != "Role"), "it may delete pods");
     }
 }

@@ -16,7 +16,7 @@ fn notes(arguments: &[&str]) -> String {
     notes_on("2027-01-01", &Copy::of_the_chart(), arguments)
 }
 
-fn notes_on(day: &str, copy: &Copy, arguments: &[&str]) -> String {
+pub fn notes_on(day: &str, copy: &Copy, arguments: &[&str]) -> String {
     let templates = copy.folder().join("templates");
     let notes = fs::read_to_string(templates.join("NOTES.txt")).unwrap();
     let notes = notes.replace(" now ", &format!(" (toDate \"2006-01-02\" \"{day}\") "));

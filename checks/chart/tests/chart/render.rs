@@ -51,6 +51,13 @@ impl Copy {
     }
 }
 
+/// A copy of our chart as `--reuse-values` makes it: the values of the installed release replace its defaults.
+pub fn reusing(values: &str) -> Copy {
+    let copy = Copy::of_the_chart();
+    std::fs::write(copy.folder().join("values.yaml"), values).unwrap();
+    copy
+}
+
 /// Renders our chart with further arguments. Without any, Helm runs only once, because many tests need that.
 pub fn render(arguments: &[&str]) -> Objects {
     static DEFAULTS: OnceLock<Objects> = OnceLock::new();

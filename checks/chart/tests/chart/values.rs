@@ -7,7 +7,7 @@ use programs::upstream::{V1_11, V1_16, V1_18, V1_19};
 use serde_json::{Map, Value, json};
 use upstream::chart::compare;
 
-use crate::render::{Copy, arguments, chart_folder, container, object, render, render_chart, template_of, variable};
+use crate::render::{arguments, chart_folder, container, object, render, render_chart, reusing, template_of, variable};
 use crate::upstream_chart::{defaults_of, defaults_of_1_8, render_upstream};
 
 fn defaults() -> Value {
@@ -81,8 +81,7 @@ fn values_of_an_older_chart_render_with_valid_images_and_the_authority_that_was_
     let releases = [(V1_11, docker), (V1_16, github), (V1_18, github), (V1_19, github)];
     let releases = releases.map(|(release, daprd)| (release.version, defaults_of(&release), daprd));
     for (version, old, daprd) in releases.into_iter().chain([("1.8.4", defaults_of_1_8(), docker)]) {
-        let copy = Copy::of_the_chart();
-        fs::write(copy.folder().join("values.yaml"), old.to_string()).unwrap();
+        let copy = reusing(&old.to_string());
         let authority =
             "dapr_sentry.tls.root.certPEM=R,dapr_sentry.tls.issuer.certPEM=I,dapr_sentry.tls.issuer.keyPEM=K";
         // The default until 1.16, in which sidecars of 1.18 cannot finish their turns.
@@ -112,19 +111,15 @@ fn values_of_an_older_chart_render_with_valid_images_and_the_authority_that_was_
     }
 }
 
-/// `golden/former-values.yaml` has the defaults of the release f76a02a5.
+/// `golden/former-values.yaml` has the defaults of the release d72941c6.
 #[test]
 fn reused_values_of_the_former_release_bring_the_images_of_this_one() {
-    let reused = |values: &str, arguments: &[&str]| {
-        let copy = Copy::of_the_chart();
-        fs::write(copy.folder().join("values.yaml"), values).unwrap();
-        render_chart(&copy.folder(), arguments)
-    };
+    let reused = |values: &str, arguments: &[&str]| render_chart(&reusing(values).folder(), arguments);
     let former = include_str!("golden/former-values.yaml");
-    assert_eq!(reused(former, &[]), render(&["--set-string", "dapr_scheduler.etcdCompactionRetention=1000000"]));
-    // Each further upgrade reuses the same values, or those of the release in between.
+    assert_eq!(reused(former, &[]), render(&["--set", "dapr_rbac.secretReader.enabled=true"]));
+    // The same with an older default sidecar.
     for chart in ["1.19.0", "1.19.0+1"] {
-        let values = former.replacen("1.18.3", chart, 1).replacen("1.18.3", "1.19.0", 1);
+        let values = former.replacen("1.19.3", chart, 1).replacen("1.19.3", "1.19.0", 1);
         assert_eq!(reused(&values, &[]), reused(former, &[]), "{chart}");
     }
     let pinned = reused(former, &["--set", "global.tag=1.17.5"]);
@@ -275,5 +270,5 @@ fn the_charts_version_is_the_packages_with_a_number_for_later_releases() {
     let release = chart["version"].as_str().unwrap().split('+').next();
     assert_eq!(release, Some(env!("CARGO_PKG_VERSION")));
     assert_eq!(chart["appVersion"], env!("CARGO_PKG_VERSION"));
-    assert_eq!(defaults()["valuesVersion"], chart["version"]);
+    assert!(defaults()["valuesVersion"].as_str().unwrap().starts_with(versioned!("", "+defaults.")));
 }

@@ -1,10 +1,11 @@
-valuesVersion: "1.18.3"
+valuesVersion: "1.19.3"
 global:
   registry: ghcr.io/dapr
-  tag: "1.18.3"
+  tag: "1.19.3"
   controlPlane:
     registry: localhost/dapr
     tag: ""
+    pinDigests: true
   dnsSuffix: ".cluster.local"
   logAsJson: false
   imagePullPolicy: IfNotPresent
@@ -32,6 +33,14 @@ global:
     alerts:
       enabled: false
       labels: {}
+      apps: false
+      runbookBaseUrl: ""
+    dashboards:
+      enabled: false
+      namespace: ""
+      labels:
+        grafana_dashboard: "1"
+      annotations: {}
   mtls:
     enabled: true
     workloadCertTTL: 24h
@@ -45,14 +54,21 @@ global:
   actors:
     enabled: true
     serviceName: "placement"
+    lease: false
+    drainLimit: ""
   reminders:
     serviceName: ""
   scheduler:
     enabled: true
+    placement:
+      enabled: false
   daprControlPlaneOs: linux
   labels: {}
   seccompProfile: RuntimeDefault
   hardened: false
+  workloadAnnotations: {}
+  emptyDirSizeLimit: ""
+  explicitTokenMounts: false
   k8sLabels:
     app.kubernetes.io/name: "{{ .Release.Name }}"
     app.kubernetes.io/version: "{{ .Values.global.tag }}"
@@ -65,16 +81,20 @@ global:
   operator:
     watchdogCanPatchPodLabels: false
   allowDisruptiveUpgrade: false
+  upgradeHooks: true
   installed: {}
   networkPolicy:
     enabled: false
     apiServerPorts: [443, 6443]
     dnsPorts: [53]
     apiServerCIDRs: []
+    webhookFrom: []
     metricsFrom: []
     extraEgress: []
     cilium: false
+    ciliumWebhooks: false
 dapr_rbac:
+  aggregateToEdit: false
   secretReader:
     enabled: true
     namespace: default
@@ -96,8 +116,11 @@ dapr_operator:
   watchInterval: "0"
   watchNamespace: ""
   maxPodRestartsPerMinute: 20
+  restartStrandedSidecars: false
+  evictBeforeRootEnds: ""
   component: operator
   secretNamespaces: []
+  resourceStatus: inform
   image:
     name: "operator"
   nameOverride: ""
@@ -153,6 +176,26 @@ dapr_sentry:
       keyPEM: ""
     root:
       certPEM: ""
+  externalIssuer:
+    trustAnchors: ""
+    lifetime: 2160h
+    allowOutage: false
+    openbao:
+      address: ""
+      caPEM: ""
+      namespace: ""
+      authMount: kubernetes
+      role: dapr-sentry
+      audience: openbao
+      pkiMount: dapr-pki
+      pathLength: 3
+      permittedDNSDomains: []
+      networkPeers: []
+    certManager:
+      issuerRef:
+        name: ""
+        kind: Issuer
+        group: cert-manager.io
   jwt:
     enabled: false
     keyFilename: ""
@@ -186,6 +229,7 @@ dapr_sentry:
   runAsNonRoot: true
   resources: {}
   extraEnvVars: {}
+  extraArgs: []
   mode: kubernetes
 dapr_sidecar_injector:
   enabled: true
@@ -205,6 +249,7 @@ dapr_sidecar_injector:
   webhookFailurePolicy: Ignore
   webhookTimeoutSeconds: 5
   webhookOnlyAnnotatedPods: true
+  webhookAnnotations: {}
   advice: warn
   guard: none
   sidecarImagePullPolicy: IfNotPresent
@@ -217,10 +262,13 @@ dapr_sidecar_injector:
   allowedServiceAccountsPrefixNames: ""
   resources: {}
   annotationDefaults: {}
+  annotationFlags: {}
   kubeClusterDomain: cluster.local
   ignoreEntrypointTolerations: '[{"effect":"NoSchedule","key":"alibabacloud.com/eci"},{"effect":"NoSchedule","key":"azure.com/aci"},{"effect":"NoSchedule","key":"aws"},{"effect":"NoSchedule","key":"huawei.com/cci"}]'
   nativeSidecar: false
   nativeSidecarFirst: false
+  tcpKeepalive: false
+  sidecarGoMemLimit: false
   hostNetwork: false
   healthzPort: 8080
   objectSelector: {}
@@ -287,6 +335,16 @@ dapr_placement:
   extraEnvVars: {}
 dapr_scheduler:
   implementation: ""
+  namespaceSpaceQuota: ""
+  autoRepair: true
+  raiseFormat: false
+  serveBacklog: true
+  oneReplicaPerSidecar: false
+  backup:
+    schedule: ""
+    existingClaim: ""
+    keep: 7
+    resources: {}
   logLevel: info
   component: scheduler
   image:
@@ -306,9 +364,10 @@ dapr_scheduler:
     storageClassName: ""
     storageSize: 16Gi
     inMemoryStorage: false
+    persistentVolumeClaimRetentionPolicy: {}
   etcdSpaceQuota: 9.2E
   etcdCompactionMode: revision
-  etcdCompactionRetention: "1000000"
+  etcdCompactionRetention: "10000"
   etcdSnapshotCount: 100000
   etcdMaxSnapshots: 10
   etcdMaxWals: 10
