@@ -5,12 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt as _;
-use futures::future::{join_all, try_join_all};
+use futures::future::{join, join_all, try_join_all};
 use k8s_openapi::api::admissionregistration::v1::MutatingWebhookConfiguration;
 use k8s_openapi::api::authorization::v1::{ResourceAttributes, SelfSubjectAccessReview};
 use k8s_openapi::api::batch::v1::CronJob;
 use k8s_openapi::api::core::v1 as k8s;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
+use k8s_openapi::api::rbac::v1::RoleBinding;
 use k8s_openapi::api::storage::v1::StorageClass;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::api::{ApiResource, GroupVersionKind};
@@ -20,7 +21,8 @@ use serde_json::{Value, json};
 use crate::cluster::Cluster;
 use crate::collection::resource_of;
 use crate::core::check::{
-    Definition, Facts, Manifests, Prerequisites, Probe, RIGHTS, Report, Right, Setup, WARNINGS, is_settling,
+    Definition, Facts, Manifests, Prerequisites, Probe, RIGHTS, Report, Right, SECRET_READER, Setup, WARNINGS,
+    backlog_user, is_settling,
 };
 use crate::core::facts::certificate::{self, RetiredRoots};
 use crate::core::facts::pod::Pod;
@@ -177,6 +179,21 @@ pub async fn settled_facts(
     latest
 }
 
+/// The namespaces that have the chart's RoleBinding for reading Secrets.
+async fn secret_readers(cluster: &Cluster) -> Seen<Vec<String>> {
+    let named = cluster.objects::<RoleBinding>(None).with_fields(&format!("metadata.name={SECRET_READER}"));
+    Ok(optional(named.list(|binding| binding.metadata.namespace).await)?.unwrap_or_default())
+}
+
+/// KEDA's autoscalers that ask the scheduler's `/backlog`. There are none if KEDA is not installed.
+async fn backlog_users(cluster: &Cluster) -> Seen<Vec<String>> {
+    let of_kind = async |kind| {
+        let resource = ApiResource::from_gvk(&GroupVersionKind::gvk("keda.sh", "v1alpha1", kind));
+        optional(cluster.json_objects(&resource, None).list(|autoscaler| backlog_user(&autoscaler)).await)
+    };
+    Ok(try_join_all(["ScaledObject", "ScaledJob"].map(of_kind)).await?.into_iter().flatten().flatten().collect())
+}
+
 async fn facts(cluster: &Cluster, kubernetes: String, survey: impl Future<Output = Arc<Survey>>) -> Facts {
     let time = cluster.time_left();
     let read_definitions = async {
@@ -196,6 +213,7 @@ async fn facts(cluster: &Cluster, kubernetes: String, survey: impl Future<Output
         budgets,
         hooks,
         warnings,
+        (secret_readers, backlog_users),
         survey,
     ) = tokio::join!(
         read_definitions,
@@ -210,6 +228,7 @@ async fn facts(cluster: &Cluster, kubernetes: String, survey: impl Future<Output
         cluster.own_objects().list(Some),
         cluster.own_objects().with_labels("app=dapr-upgrade").list(Some),
         cluster.own_objects::<k8s::ConfigMap>().get(WARNINGS),
+        join(secret_readers(cluster), backlog_users(cluster)),
         survey,
     );
     Facts {
@@ -230,6 +249,8 @@ async fn facts(cluster: &Cluster, kubernetes: String, survey: impl Future<Output
         budgets: budgets.unwrap_or_default(),
         hooks: hooks.unwrap_or_default(),
         chart_warnings: warnings.ok().and_then(|it| it.data?.remove("warnings")).unwrap_or_default(),
+        secret_readers,
+        backlog_users,
         faulty_objects: survey.faulty(),
         pods: survey.listed_pods(),
     }

@@ -174,13 +174,14 @@ async fn faults(trial: &Trial) -> Result<()> {
     let row = ["sidecar-roots", "warning", "only the old root"];
     fault(trial, row, async || rotation("start").await, async || rotation("cancel").await).await?;
 
-    let rename = async |from: &str, to: &str| {
-        let [from, to] = [from, to].map(|field| format!("/spec/versions/0/schema/openAPIV3Schema/properties/{field}"));
-        let patch = json!([{ "op": "move", "from": from, "path": to }]).to_string();
-        kubectl(cluster, &["patch", "crd/httpendpoints.dapr.io", "--type=json", "--patch", &patch])
+    let (crd, path) = ("crd/httpendpoints.dapr.io", "/spec/versions/0/schema/openAPIV3Schema/properties/auth");
+    let installed: Value = serde_json::from_str(&cluster.kubectl(&["get", crd, "--output=json"])?)?;
+    let change = async |op: &str| {
+        let patch = json!([{ "op": op, "path": path, "value": installed.pointer(path) }]).to_string();
+        kubectl(cluster, &["patch", crd, "--type=json", "--patch", &patch])
     };
-    let row = ["crds", "warning", "lack HTTPEndpoint.auth"];
-    fault(trial, row, async || rename("auth", "other").await, async || rename("other", "auth").await).await?;
+    let row = ["crds", "failed", "drops HTTPEndpoint.auth"];
+    fault(trial, row, async || change("remove").await, async || change("add").await).await?;
 
     webhooks_are_blocked(trial).await?;
     without_pods(trial, ["placement-quorum", "warning", "dapr-placement-server-2"], &["dapr-placement-server-2"])

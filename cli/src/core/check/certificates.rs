@@ -155,6 +155,22 @@ pub fn issuer(facts: &Facts) -> Verdict {
     }
 }
 
+/// Before an installation, reports the CA that an uninstalled release has left. `None` if there is none.
+pub fn leftovers(facts: &Facts) -> Option<Verdict> {
+    let end = chain_end(facts.issuer_chain.as_ref().ok()?, facts.anchors.as_deref().unwrap_or_default())?;
+    let fix = format!(
+        "to start anew, delete that CA and the jobs: kubectl delete secret,configmap,service,pvc --namespace {} \
+         --selector 'app in (dapr-sentry,dapr-placement-server,dapr-scheduler-server)'",
+        facts.namespace
+    );
+    let (left, link) = ("an uninstalled release has left its CA", "docs/install.md#uninstall");
+    Some(if end <= facts.now {
+        Verdict::failed(format!("{left}, which expired {}", when(end, facts.now)), fix, link)
+    } else {
+        Verdict::note(&format!("{left}, which an installation with the same name and values goes on with"), &fix, link)
+    })
+}
+
 /// Warns if the trust bundle's ConfigMap publishes a JWT signing key that is too large for this release's default
 /// sidecar; otherwise `None`. All entries are searched for a key set, because their names are configurable.
 pub fn jwt_key(config_map: &ConfigMap) -> Option<Verdict> {

@@ -22,11 +22,15 @@ pub struct Right {
     pub is_namespaced: bool,
 }
 
-pub const RIGHTS: [Right; 8] = [
+/// The resource of the guard, which the chart can do without.
+const GUARD: &str = "validatingadmissionpolicies";
+
+pub const RIGHTS: [Right; 9] = [
     Right { group: "apiextensions.k8s.io", resource: "customresourcedefinitions", is_namespaced: false },
     Right { group: "rbac.authorization.k8s.io", resource: "clusterroles", is_namespaced: false },
     Right { group: "rbac.authorization.k8s.io", resource: "clusterrolebindings", is_namespaced: false },
     Right { group: "admissionregistration.k8s.io", resource: "mutatingwebhookconfigurations", is_namespaced: false },
+    Right { group: "admissionregistration.k8s.io", resource: GUARD, is_namespaced: false },
     Right { group: "apps", resource: "deployments", is_namespaced: true },
     Right { group: "apps", resource: "statefulsets", is_namespaced: true },
     Right { group: "", resource: "secrets", is_namespaced: true },
@@ -54,6 +58,11 @@ pub fn version(version: &str) -> Verdict {
 pub fn rights(prerequisites: &Prerequisites) -> Verdict {
     Verdict::of(&prerequisites.denied, |denied| match denied.as_slice() {
         [] => Verdict::ok("you may create CRDs, roles, webhooks and workloads"),
+        [GUARD] => Verdict::warning(
+            format!("you may not create {GUARD}, which the guard needs"),
+            "ask for that right, or set dapr_sidecar_injector.guard=none",
+            "docs/injector.md#guard",
+        ),
         denied => Verdict::failed(
             format!("you may not create {}", denied.join(", ")),
             "install as an administrator of the cluster",

@@ -27,14 +27,25 @@ impl Definition {
     /// that is just its kind.
     fn lacking(&self) -> Vec<String> {
         let Ok(installed) = &self.installed else { return vec![self.kind().into()] };
+        self.only_in(&self.released, installed)
+    }
+
+    /// Whether the installed CRD lacks fields of the released one, and has none of a later release.
+    fn is_older(&self) -> bool {
+        let is_newer = |installed| !self.only_in(installed, &self.released).is_empty();
+        !self.lacking().is_empty() && !self.installed.as_ref().is_ok_and(is_newer)
+    }
+
+    /// Names the versions and fields that the first CRD has, and the second lacks.
+    fn only_in(&self, first: &Value, second: &Value) -> Vec<String> {
         let mut lacking = Vec::new();
-        for version in items(&self.released["spec"]["versions"]) {
+        for version in items(&first["spec"]["versions"]) {
             let is_same = |other: &&Value| other["name"] == version["name"] && other["served"] == true;
-            match items(&installed["spec"]["versions"]).iter().find(is_same) {
+            match items(&second["spec"]["versions"]).iter().find(is_same) {
                 None => lacking.push(format!("{} {}", self.kind(), text(&version["name"]))),
                 Some(other) => {
-                    let [released, installed] = [version, other].map(|version| &version["schema"]["openAPIV3Schema"]);
-                    compare(released, installed, self.kind(), &mut lacking);
+                    let [first, second] = [version, other].map(|version| &version["schema"]["openAPIV3Schema"]);
+                    compare(first, second, self.kind(), &mut lacking);
                 }
             }
         }
@@ -42,21 +53,21 @@ impl Definition {
     }
 }
 
-/// Compares two OpenAPI schemas recursively, and adds to `lacking` the path of each field that only `released` has.
-/// Parts in which `installed` preserves unknown fields are skipped.
-fn compare(released: &Value, installed: &Value, path: &str, lacking: &mut Vec<String>) {
-    if installed["x-kubernetes-preserve-unknown-fields"] == true {
+/// Compares two OpenAPI schemas recursively, and adds to `lacking` the path of each field that only `first` has. Parts
+/// in which `second` preserves unknown fields are skipped.
+fn compare(first: &Value, second: &Value, path: &str, lacking: &mut Vec<String>) {
+    if second["x-kubernetes-preserve-unknown-fields"] == true {
         return;
     }
-    for (name, schema) in released["properties"].as_object().into_iter().flatten() {
+    for (name, schema) in first["properties"].as_object().into_iter().flatten() {
         let path = format!("{path}.{name}");
-        match installed["properties"].get(name) {
+        match second["properties"].get(name) {
             Some(other) => compare(schema, other, &path, lacking),
             None => lacking.push(path),
         }
     }
-    for inner in ["items", "additionalProperties"].into_iter().filter(|inner| released[inner].is_object()) {
-        compare(&released[inner], &installed[inner], path, lacking);
+    for inner in ["items", "additionalProperties"].into_iter().filter(|inner| first[inner].is_object()) {
+        compare(&first[inner], &second[inner], path, lacking);
     }
 }
 
@@ -81,8 +92,14 @@ pub fn installed(facts: &Facts) -> Verdict {
     let lacking = lacking(facts);
     // Missing fields matter only with this project's operator. Upstream's operator works with upstream's CRDs.
     if !lacking.is_empty() && facts.service(Role::Operator).is_some_and(Service::is_ours) {
-        let message = format!("the CRDs are older than this release, and lack {}", some(lacking));
-        return Verdict::warning(message, APPLY, UPGRADE);
+        let lacking = some(lacking);
+        // A missing CRD drops nothing, because the API server refuses its objects.
+        return if facts.definitions.iter().any(|crd| !crd.is_absent() && crd.is_older()) {
+            let message = format!("the CRDs are older than this release, so the API server drops {lacking}");
+            Verdict::failed(message, format!("{APPLY}; then apply your resources again"), UPGRADE)
+        } else {
+            Verdict::warning(format!("the CRDs are not those of this release, and lack {lacking}"), APPLY, UPGRADE)
+        };
     }
     Verdict::ok(format!("{} installed", count(facts.definitions.len() - absent.len(), "CRD")))
 }
@@ -97,8 +114,10 @@ pub fn before_upgrade(facts: &Facts) -> Verdict {
     match lacking(facts).as_slice() {
         [] if facts.lacks_control_plane() => Verdict::ok("the CRDs exist with all fields; install with --skip-crds"),
         [] => Verdict::ok("the CRDs have all fields of this release"),
-        lacking => {
-            Verdict::warning(format!("Helm does not upgrade CRDs, and these lack {}", some(lacking)), APPLY, UPGRADE)
-        }
+        lacking => Verdict::warning(
+            format!("the CRDs lack {}; the chart's hook updates older ones", some(lacking)),
+            format!("without hooks, or if Helm 4 reports conflicts: {APPLY}"),
+            UPGRADE,
+        ),
     }
 }

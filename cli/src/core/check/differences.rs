@@ -53,7 +53,6 @@ pub fn find(setup: &Setup, facts: &Facts) -> Vec<(&'static str, Verdict)> {
     let (services, apps): (Vec<_>, Vec<_>) = setup.pods.iter().partition(|pod| !service_of(pod).is_empty());
     let services: Vec<_> = services.into_iter().filter(|pod| namespace(&pod.metadata) == facts.namespace).collect();
     let rows = [
-        ("late-annotation", late_annotation(&apps)),
         ("native-sidecars", native_sidecars(&apps)),
         ("shared-app-ids", shared_app_ids(&apps)),
         ("untagged-sidecars", untagged_sidecars(&apps, &setup.policies)),
@@ -101,22 +100,6 @@ fn listed<'a>(objects: impl IntoIterator<Item = &'a ObjectMeta>) -> Option<Strin
 fn named(pods: &[&k8s::Pod], matches: impl Fn(&k8s::Pod, &PodSpec) -> bool) -> Option<String> {
     let matching = pods.iter().filter(|pod| pod.spec.as_ref().is_some_and(|spec| matches(pod, spec)));
     listed(matching.map(|pod| &pod.metadata))
-}
-
-/// Warns of pods that got `dapr.io/enabled` from another mutating webhook. They are recognized by `managedFields`,
-/// where a field added by a webhook has no manager.
-///
-/// By default this project's injector is called only for pods that already have the annotation, and the API server does
-/// not go back to a webhook that it has skipped. So such pods may get no sidecar.
-fn late_annotation(apps: &[&k8s::Pod]) -> Option<Verdict> {
-    let pods = named(apps, |pod, _| {
-        let managers = pod.metadata.managed_fields.as_deref().unwrap_or_default();
-        let mut fields = managers.iter().filter_map(|manager| manager.fields_v1.as_ref());
-        let is_managed = fields.any(|fields| !fields.0["f:metadata"]["f:annotations"]["f:dapr.io/enabled"].is_null());
-        is_enabled(pod) && !managers.is_empty() && !is_managed
-    })?;
-    let message = format!("a webhook has added dapr.io/enabled to {pods}, so such pods may get no sidecar");
-    Some(Verdict::warning(message, "set dapr_sidecar_injector.webhookOnlyAnnotatedPods=false", DIFFERENCES))
 }
 
 /// Warns of pods with a native sidecar and several containers, unless an annotation sets the threshold of its startup

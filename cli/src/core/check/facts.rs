@@ -48,6 +48,10 @@ pub struct Facts {
     pub hooks: Vec<Job>,
     /// The chart's warnings about the Helm values, as Helm's notes show them; empty if they cannot be read.
     pub chart_warnings: String,
+    /// The namespaces that have the chart's RoleBinding for reading Secrets.
+    pub secret_readers: Seen<Vec<String>>,
+    /// The autoscalers that ask the scheduler's `/backlog`.
+    pub backlog_users: Seen<Vec<String>>,
     /// The pods of the apps, in all namespaces or in the one that `--namespace` names.
     pub pods: Seen<Vec<Pod>>,
     /// The objects for which `analyze` finds an error.

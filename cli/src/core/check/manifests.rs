@@ -9,6 +9,7 @@ use literals::quantity;
 use serde::Deserialize as _;
 use serde_json::{Value, json};
 
+use super::defaults::{SECRET_READER, SECRETS, secret_readers};
 use super::facts::Facts;
 use super::platform::WARNINGS;
 use super::verdict::Verdict;
@@ -87,6 +88,7 @@ impl Manifests {
             ("manifests-ca", change.other_ca().or_else(|| change.pruned_ca())),
             ("manifests-services", change.services()),
             ("manifests-namespaces", change.served_namespaces()),
+            ("manifests-secret-reader", change.secret_reader()),
             ("manifests-jobs", change.jobs()),
             ("manifests-volumes", change.volumes(Role::Scheduler).or_else(|| change.volumes(Role::Placement))),
         ];
@@ -189,6 +191,25 @@ impl<'a> Change<'a> {
             "add their namespaces to global.rbac.namespaces or dapr_operator.watchNamespace",
             LINK,
         ))
+    }
+
+    /// Fails if the manifests lack an installed binding for reading Secrets, which a tool would then prune. The one in
+    /// the control plane's namespace is meant to go.
+    fn secret_reader(&self) -> Option<Verdict> {
+        let installed = match &self.facts.secret_readers {
+            Ok(namespaces) => namespaces,
+            Err(reason) => return Some(Verdict::unknown(reason)),
+        };
+        let kept = self.to.get("RoleBinding", SECRET_READER).map(|it| text(&it["metadata"]["namespace"]));
+        let lost = installed.iter().find(|it| **it != self.facts.namespace && Some(it.as_str()) != kept)?;
+        let message = format!(
+            "they lack the Role secret-reader, with which the ServiceAccount default of {lost} reads Secrets; that \
+             account is used by {}",
+            secret_readers(self.facts, lost)
+        );
+        let fix =
+            "set dapr_rbac.secretReader.enabled=true; if no app needs it, first sync the installed chart with false";
+        Some(Verdict::failed(message, fix, SECRETS))
     }
 
     /// Fails if the size in the volume claim template of the service's StatefulSet changes. Kubernetes rejects such an

@@ -6,6 +6,7 @@ mod apps;
 mod certificates;
 mod cluster;
 mod crds;
+mod defaults;
 mod differences;
 mod facts;
 mod hooks;
@@ -33,6 +34,7 @@ use super::health::Apps;
 use super::output::view::{Block, Cell, Colours};
 use super::output::words::{count, printable, some};
 pub use cluster::{Prerequisites, RIGHTS, Right};
+pub use defaults::{SECRET_READER, backlog_user};
 pub use differences::Setup;
 pub use facts::{Definition, Facts, Probe};
 pub use manifests::Manifests;
@@ -106,6 +108,7 @@ impl Report {
         report.add("crds", crds::before_upgrade(facts));
         if facts.lacks_control_plane() {
             report.add("control-plane", webhooks::other_control_plane(facts));
+            report.add("leftovers", certificates::leftovers(facts));
             report.add("storage", cluster::storage(prerequisites));
             report.add("sidecar-patches", patches::KNOWN.verdict(facts.now));
         } else {
@@ -113,6 +116,9 @@ impl Report {
             report.add_differences(facts, &prerequisites.setup);
             let setup = prerequisites.setup.as_ref().ok();
             report.add("jwt-key", setup.and_then(|setup| certificates::jwt_key(&setup.trust_bundle)));
+            report.add("default-variables", setup.and_then(defaults::default_variables));
+            report.add("secret-reader", facts.secret_readers.as_ref().err().map(Verdict::unknown));
+            report.add("backlog", facts.backlog_users.as_ref().err().map(Verdict::unknown));
             report.add_installation(facts);
         }
         report
@@ -121,8 +127,9 @@ impl Report {
     /// Adds the rows for `check --pre --filename`: how applying the rendered manifests would affect the running pods,
     /// and the chart's warnings in them.
     pub fn with_changes(mut self, manifests: Option<&Manifests>, facts: &Facts) -> Self {
-        for (id, verdict) in manifests.filter(|_| !facts.lacks_control_plane()).iter().flat_map(|it| it.changes(facts))
-        {
+        // Sidecars may still run with the CA that an uninstalled release has left.
+        let is_change = !facts.lacks_control_plane() || facts.issuer_chain.is_ok();
+        for (id, verdict) in manifests.filter(|_| is_change).iter().flat_map(|it| it.changes(facts)) {
             self.add(id, verdict);
         }
         for (number, verdict) in (1..).zip(platform::chart_warnings(manifests.map_or("", Manifests::warnings))) {
@@ -156,12 +163,14 @@ impl Report {
         self.add("conversion-webhook", webhooks::conversion(facts));
         self.add("root", certificates::root(facts));
         self.add("issuer", certificates::issuer(facts));
+        self.add("secret-reader", defaults::secret_reader(facts));
         self.add("placement-quorum", facts.of_service(Role::Placement, |service| Some(stores::quorum(service))));
         self.add("scheduler-quorum", facts.of_service(Role::Scheduler, |service| Some(stores::quorum(service))));
         self.add("scheduler-store", facts.of_service(Role::Scheduler, |service| stores::damage(facts, service)));
         self.add("scheduler-volumes", facts.of_service(Role::Scheduler, stores::volumes));
         self.add("room-for-jobs", facts.of_service(Role::Scheduler, |service| Some(stores::room(service))));
         self.add("backup", facts.of_service(Role::Scheduler, |service| Some(stores::backup(facts, service))));
+        self.add("backlog", defaults::backlog(facts));
         self.add("sidecars-injected", Verdict::of(&facts.pods, |pods| sidecars::injected(pods)));
         self.add("sidecars-running", Verdict::of(&facts.pods, |pods| sidecars::running(pods)));
         self.add("sidecar-versions", Verdict::of(&facts.pods, |pods| sidecars::versions(pods, facts, &patches::KNOWN)));

@@ -2,6 +2,7 @@
 //! row.
 
 mod actors;
+mod defaults;
 mod hooks;
 mod patches;
 mod platforms;
@@ -73,6 +74,8 @@ fn healthy() -> Facts {
         budgets: Vec::new(),
         hooks: Vec::new(),
         chart_warnings: String::new(),
+        secret_readers: Ok(Vec::new()),
+        backlog_users: Ok(Vec::new()),
         pods: Ok(vec![pod]),
         faulty_objects: Ok(Vec::new()),
     }
@@ -155,7 +158,12 @@ fn faults_of_the_cluster_and_its_crds_are_named() {
     assert_named(|f| f.kubernetes = "v1.29.9".into(), &["kubernetes: Failed: 1.30 and newer"]);
     assert_named(|f| f.definitions[0].installed = Err(Unseen::Absent), &["crds: Failed: no CRD for Subscription"]);
     let older = |f: &mut Facts| crd(f)["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"] = json!({});
-    assert_named(older, &["crds: Warning: lack Subscription.spec.route"]);
+    assert_named(older, &["crds: Failed: drops Subscription.spec.route"]);
+    let newer = |f: &mut Facts| {
+        older(f);
+        crd(f)["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["later"] = json!({});
+    };
+    assert_named(newer, &["crds: Warning: lack Subscription.spec.route"]);
     let upstream = |f: &mut Facts| {
         older(f);
         each(f, Role::Operator, |replica| replica.pod.is_ours = false);

@@ -3,7 +3,7 @@
 
 use super::*;
 
-fn workload(role: Role, argument: &str) -> Value {
+pub(super) fn workload(role: Role, argument: &str) -> Value {
     let (name, metadata) = (role.workload(), json!({"name": role.workload(), "namespace": "dapr-system"}));
     let labels = json!({"app": name, "dapr.io/implementation": "rust"});
     let pod = json!({"metadata": {"labels": labels}, "spec": {"containers": [{"name": name, "args": [argument]}]}});

@@ -22,7 +22,6 @@ fn a_setup_that_would_notice_a_difference_from_upstream_is_named() {
             "metadata": {
                 "name": owner, "namespace": "shop", "annotations": {"dapr.io/enabled": "True", "dapr.io/app-id": "cart"},
                 "ownerReferences": [{"kind": "ReplicaSet", "name": owner}],
-                "managedFields": [{"fieldsV1": {"f:metadata": {"f:annotations": {"f:dapr.io/enabled": {}}}}}],
             },
             "spec": {"initContainers": [{"name": "daprd", "image": "daprd:1.19.2"}], "containers": [{}]},
         })
@@ -52,7 +51,6 @@ fn a_setup_that_would_notice_a_difference_from_upstream_is_named() {
     reports(&mut facts, Role::Scheduler, "etcd_mvcc_db_total_size_in_use_in_bytes 4e8");
     for (id, pointer, value) in [
         ("differences", "/quotas/0/spec/hard/pods", json!(10)),
-        ("late-annotation", "/pods/0/metadata/managedFields/0", json!({})),
         ("native-sidecars", "/pods/0/spec/containers", json!([{}, {}])),
         ("shared-app-ids", "/pods/1", app("green-1")),
         ("untagged-sidecars", "/pods/0/spec/initContainers/0/image", json!("daprd@sha256:00")),
