@@ -5,6 +5,7 @@ mod blocked_types;
 mod dissemination;
 mod drain_116;
 mod failover;
+mod formats;
 mod hostile_neighbours;
 mod leased_hosts;
 mod long_drains;

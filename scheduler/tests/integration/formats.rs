@@ -66,7 +66,7 @@ async fn a_store_of_format_1_is_migrated_with_all_jobs_and_their_progress() {
 #[tokio::test]
 async fn a_store_of_format_2_and_its_backup_have_all_jobs_and_their_progress() {
     let stores = |commit| ["stopped", "killed"].map(|end| format!("{commit}/{end}"));
-    for name in ["15f06633", "e7fe1923", "76402e02"].into_iter().flat_map(stores) {
+    for name in ["15f06633", "e7fe1923", "76402e02", "d72941c6"].into_iter().flat_map(stores) {
         let data = tempfile::tempdir().expect("a folder");
         let (folder, archive) = (data.path().join("default-0"), golden(&format!("{name}.tar.gz")));
         fs::create_dir(&folder).expect("a folder");
@@ -74,12 +74,15 @@ async fn a_store_of_format_2_and_its_backup_have_all_jobs_and_their_progress() {
         let expected = fs::read_to_string(golden(&format!("{name}.txt"))).expect("a list");
         assert_eq!(jobs(&Box::pin(Server::member(data, &FLAGS)).await).await, expected, "{name}");
     }
-    let port = testkit::free_port();
-    let flag = format!("--etcd-client-port={port}");
-    let server = Box::pin(Server::start_in(tempfile::tempdir().expect("a folder"), &[&flag])).await;
-    let backup = fs::read(golden("15f06633/stopped.backup")).expect("a backup");
-    crate::backup::run(&["restore", &format!("--address=localhost:{port}")], &backup).await.expect("it is restored");
-    assert_eq!(jobs(&server).await, fs::read_to_string(golden("15f06633/stopped.txt")).expect("a list"));
+    for commit in ["15f06633", "d72941c6"] {
+        let port = testkit::free_port();
+        let (flag, address) = (format!("--etcd-client-port={port}"), format!("--address=localhost:{port}"));
+        let server = Box::pin(Server::start_in(tempfile::tempdir().expect("a folder"), &[&flag])).await;
+        let backup = fs::read(golden(&format!("{commit}/stopped.backup"))).expect("a backup");
+        crate::backup::run(&["restore", &address], &backup).await.expect("it is restored");
+        let expected = fs::read_to_string(golden(&format!("{commit}/stopped.txt"))).expect("a list");
+        assert_eq!(jobs(&server).await, expected, "the backup of {commit}");
+    }
 }
 
 #[tokio::test]

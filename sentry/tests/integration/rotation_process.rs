@@ -13,6 +13,7 @@ use testkit::api_server::{Fault, Verb};
 use tonic::transport::Channel;
 
 mod old_root;
+mod recorded;
 
 use crate::support::api::{Api, CLUSTER_SENTRY, NAMESPACE, pod, token};
 use crate::support::process::{STANDALONE_SENTRY, Sentry, Start};
