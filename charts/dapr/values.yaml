@@ -3,11 +3,11 @@
 # Every key of upstream's chart has the same name and meaning here, and all but
 # dapr_rbac.secretReader.enabled have the same default. Keys that upstream does not
 # have are marked "added". All keys may also be below one top-level key `dapr:`, as
-# in a values file for a parent chart. README.md describes each key. Unknown keys are
+# in a values file for a parent chart. docs/values.md describes each key. Unknown keys are
 # ignored, and listed in the notes that Helm prints after an installation.
 
-# The default sidecar and the generation of the other defaults. Do not set it: with
-# `--reuse-values`, the chart recognises by it the defaults of an earlier release.
+# The version of these defaults. Do not set it: with `--reuse-values`, the chart
+# recognises by it the defaults of an earlier release.
 valuesVersion: "1.19.3+defaults.2"
 
 global:

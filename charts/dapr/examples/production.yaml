@@ -17,7 +17,6 @@ dapr_operator:
 dapr_sidecar_injector:
   tcpKeepalive: true
   sidecarGoMemLimit: true
-  nativeSidecar: jobs
 
 dapr_scheduler:
   backup:

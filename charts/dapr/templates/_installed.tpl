@@ -12,6 +12,7 @@ dict "root" . "v" values "installed" dict: fills `installed` with
   bundleData `data` of that Secret
   isLeftover whether that Secret exists without a sentry, as after `helm uninstall`
   sentry     whose sentry runs, `rust` or `upstream`; `upstream` also if there is none
+  isSentryReady  whether a replica of sentry is ready
   image      image of the running operator
   sidecar    image that the running injector adds
   sets       the StatefulSets by their names
@@ -41,6 +42,7 @@ dict "root" . "v" values "installed" dict: fills `installed` with
 {{- end -}}
 {{- $_ := set $installed "mtls" (default (default dict $said.mtls) $mtls) -}}
 {{- $_ := set $installed "sentry" (dig "spec" "template" "metadata" "labels" "dapr.io/implementation" "upstream" $sentry) -}}
+{{- $_ := set $installed "isSentryReady" (gt (int (dig "status" "readyReplicas" 0 $sentry)) 0) -}}
 {{- $_ := set $installed "hasAuthority" (contains "DAPRCP_SENTRY_EXTERNAL_TRUST_ANCHORS" (toJson $sentry.spec)) -}}
 {{- range dig "spec" "template" "spec" "containers" list (lookup "apps/v1" "Deployment" $namespace "dapr-operator") -}}
 {{- if eq .name "dapr-operator" }}{{ $_ := set $installed "image" .image }}{{ end -}}

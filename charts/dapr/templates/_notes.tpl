@@ -129,7 +129,13 @@ To keep the old sidecar, upgrade with --reset-then-reuse-values --set global.tag
 {{- end -}}
 
 {{- define "dapr.hookNotes" -}}
-{{- if and (include "dapr.upgradeSteps" . | fromJson) (not (include "dapr.canRunHooks" .)) }}
+{{- $steps := include "dapr.upgradeSteps" . | fromJson }}
+{{- if and .Release.IsInstall $steps.crds }}
+
+> Warning: the cluster had CRDs that drop fields of this release, such as `requires` of a
+> WorkflowAccessPolicy. Apply your Dapr resources again.
+{{- end }}
+{{- if and $steps (not (include "dapr.canRunHooks" .)) }}
 
 > Warning: no hooks ran, because dapr_operator.image.name or global.controlPlane.tag
 > names an image that may lack the hooks. Apply the CRDs of this chart yourself.
@@ -137,11 +143,11 @@ To keep the old sidecar, upgrade with --reset-then-reuse-values --set global.tag
 {{- end -}}
 
 {{- define "dapr.secretReaderNotes" -}}
-{{- if .isWithheld }}
+{{- if and .isKept .isWithheld }}
 
-> Warning: the release's namespace gets no Role secret-reader, because apps could read the key of
-> the certificate authority with it. If they had that Role, replace the root and retire the old one.
-> For an app that is refused a Secret, `kubectl dapr apps` prints a narrower Role.
+> Warning: the release's namespace gets no Role secret-reader any more, because apps could read the
+> key of the certificate authority with it. Replace the root, and retire the old one. For an app
+> that is now refused a Secret, `kubectl dapr apps` prints a narrower Role.
 {{- else if .isKept }}
 
 The installed Role secret-reader stays. With it, the ServiceAccount default reads all Secrets of the

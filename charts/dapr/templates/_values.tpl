@@ -24,7 +24,7 @@ Neither .Values nor the values of a parent chart are changed.
 {{- $missing := dict "into" $v "defaults" $index.defaults "known" $index.known "without" $without -}}
 {{- include "dapr.fill" $missing -}}
 {{- include "dapr.resolveOldTag" (dict "v" $v "default" $index.defaults.global.tag) -}}
-{{- include "dapr.resolveFormerDefaults" (dict "v" $v "defaults" $index.defaults) -}}
+{{- include "dapr.resolveFormerDefaults" (dict "v" $v "defaults" $index.defaults "version" (toString (default "" .Values.valuesVersion))) -}}
 {{- with .Values.dapr -}}
 {{- include "dapr.refuseConflict" (dict "nested" . "top" $v "defaults" $index.defaults "path" "") -}}
 {{- include "dapr.overlay" (dict "into" $v "from" .) -}}
@@ -180,18 +180,21 @@ Replaces defaults of upstream's older charts, which `--reuse-values` keeps. dict
 {{- end -}}
 
 {{/*
-Replaces the unsafe defaults of an earlier release of this chart, which `--reuse-values` keeps as if the user had set
-them, and lists them in `replacedDefaults`. dict "v" values "defaults" of this chart
+Replaces the unsafe defaults of upstream's chart and of an earlier release of this one, which `--reuse-values` keeps as
+if the user had set them, and lists them in `replacedDefaults`. dict "v" values "defaults" of this chart "version" the
+`valuesVersion` of the values, which is empty for upstream's
 */}}
 {{- define "dapr.resolveFormerDefaults" -}}
 {{- $replaced := list -}}
-{{- if not (contains "+defaults." (toString .v.valuesVersion)) -}}
-{{- range $path, $former := dict "dapr_sidecar_injector.guard" "none" "dapr_scheduler.serveBacklog" true -}}
+{{- $all := dict "dapr_rbac.secretReader.enabled" true -}}
+{{- if .version }}{{ $all = merge $all (dict "dapr_sidecar_injector.guard" "none" "dapr_scheduler.serveBacklog" true) }}{{ end -}}
+{{- if not (contains "+defaults." .version) -}}
+{{- range $path, $former := $all -}}
 {{- $keys := splitList "." $path -}}
 {{- $values := $.v -}}
 {{- $defaults := $.defaults -}}
 {{- range initial $keys }}{{ $values = index $values . }}{{ $defaults = index $defaults . }}{{ end -}}
-{{- if eq (index $values (last $keys)) $former -}}
+{{- if deepEqual (index $values (last $keys)) $former -}}
 {{- $_ := set $values (last $keys) (index $defaults (last $keys)) -}}
 {{- $replaced = append $replaced (printf "%s=%v" $path $former) -}}
 {{- end -}}
@@ -232,14 +235,16 @@ the list is empty.
 
 {{/*
 Sets `seesEveryPod` if the injector gives each pod that asks for a sidecar either one or the reason why not, even if
-another webhook has annotated that pod. Only then can the default guard tell that the injector was away. Upstream's
-injector gives no reason, and Kubernetes before 1.30 lacks the API. dict "root" . "v" values
+another webhook has annotated that pod. Only then can the default guard tell that the injector was away; otherwise
+`lacksGuard` is set. Upstream's injector gives no reason, and Kubernetes before 1.30 lacks the API.
+dict "root" . "v" values
 */}}
 {{- define "dapr.resolveGuard" -}}
 {{- $injector := .v.dapr_sidecar_injector -}}
 {{- $isOurs := not (include "dapr.mayBeUpstreams" (dict "global" .v.global "name" $injector.injectorImage.name)) -}}
 {{- $_ := set $injector "seesEveryPod" (and $isOurs (semverCompare ">=1.30.0-0" .root.Capabilities.KubeVersion.Version)) -}}
-{{- if and (eq $injector.guard "denyUnseen") (not $injector.seesEveryPod) }}{{ $_ := set $injector "guard" "none" }}{{ end -}}
+{{- $_ := set $injector "lacksGuard" (and (eq $injector.guard "denyUnseen") (not $injector.seesEveryPod)) -}}
+{{- if $injector.lacksGuard }}{{ $_ := set $injector "guard" "none" }}{{ end -}}
 {{- end -}}
 
 {{/*

@@ -22,6 +22,16 @@
 > Secrets of its releases. To avoid that, write the Secret dapr-trust-bundle yourself, and
 > set dapr_sentry.tls.external.
 {{- end }}
+{{- if and .V.dapr_rbac.secretReader.isWithheld (not .V.dapr_rbac.secretReader.isKept) }}
+
+> Warning: the release's namespace gets no Role secret-reader, because apps could read the key of
+> the certificate authority with it. Give each app a narrower Role, and remove dapr_rbac.secretReader.
+{{- end }}
+{{- if and .V.dapr_sidecar_injector.enabled .V.dapr_sidecar_injector.lacksGuard }}
+
+> Warning: pods start without their sidecar while the injector is away, because the default guard
+> needs Kubernetes 1.30 and an injector's image in global.controlPlane.registry.
+{{- end }}
 {{- if .V.global.allowDisruptiveUpgrade }}
 
 > Warning: global.allowDisruptiveUpgrade is set, so the next upgrade may cut running
@@ -79,8 +89,8 @@
 {{- end }}
 {{- if and (contains "ipBlock" (toJson $policy.webhookFrom)) (not $policy.ciliumWebhooks) }}
 
-> Warning: by default Cilium matches no node by its address, so with webhookFrom pods may get
-> no sidecar. Set global.networkPolicy.ciliumWebhooks too.
+> Warning: by default Cilium matches no node by its address, so with webhookFrom the API server
+> may not reach the injector. Set global.networkPolicy.ciliumWebhooks too.
 {{- end }}
 {{- end }}
 {{- end -}}

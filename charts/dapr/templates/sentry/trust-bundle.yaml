@@ -2,18 +2,17 @@
 {{- with .Scope.dapr_sentry }}
 {{- $tls := .Values.tls }}
 {{- $names := .Values.global.issuerFilenames }}
-{{- $keys := list (default "issuer.crt" $names.cert) (default "issuer.key" $names.key) (include "dapr.anchorsName" .Values) }}
-{{- $data := dict }}
-{{- if $tls.root.certPEM }}
-{{- range $i, $pem := list $tls.issuer.certPEM $tls.issuer.keyPEM $tls.root.certPEM }}{{ $_ := set $data (index $keys $i) (b64enc $pem) }}{{ end }}
-{{- else if and .Installed.isLeftover (dig "annotations" "dapr.io/ca-in-values" "" .Installed.bundle) }}
-{{- /* Server-side apply would delete what the former values have written, and no sentry runs that could restore it. */}}
-{{- $data = pick .Installed.bundleData (index $keys 0) (index $keys 1) (index $keys 2) }}
-{{- end }}
+{{- /*
+Helm deletes a certificate authority that former values have written, with server-side apply even in a new installation.
+Only a running sentry restores it. So until one is ready, a Secret that Helm keeps stays out of the release.
+*/}}
+{{- $marks := default dict .Installed.bundle.annotations }}
+{{- $isDropped := and (hasKey $marks "dapr.io/ca-in-values") (hasKey $marks "helm.sh/resource-policy") (not $tls.root.certPEM) }}
+{{- $isPostponed := and $isDropped (not .Installed.isSentryReady) }}
 # Sentry has no right to create these two objects, and writes only their `data`. Without
 # certificates in the values, `data` is not rendered, so an upgrade keeps what sentry wrote.
 # Both outlive the release, because running sidecars trust only this certificate authority.
-{{- if not $tls.external }}
+{{- if not (or $tls.external $isPostponed) }}
 apiVersion: v1
 kind: Secret
 metadata:
@@ -24,11 +23,13 @@ metadata:
     {{- include "dapr.labels" . | nindent 4 }}
   annotations:
     {{- include "dapr.kept" . | nindent 4 }}
-{{- with $data }}
+{{- if and $tls.issuer.certPEM $tls.issuer.keyPEM $tls.root.certPEM }}
     # Sentry does not rotate it unasked, because the next upgrade or rollback would restore it.
     dapr.io/ca-in-values: "true"
 data:
-  {{- toYaml . | nindent 2 }}
+  {{ default "issuer.crt" $names.cert }}: {{ b64enc $tls.issuer.certPEM }}
+  {{ default "issuer.key" $names.key }}: {{ b64enc $tls.issuer.keyPEM }}
+  {{ include "dapr.anchorsName" .Values }}: {{ b64enc $tls.root.certPEM }}
 {{- end }}
 ---
 {{- end }}

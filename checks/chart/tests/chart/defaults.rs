@@ -1,10 +1,12 @@
 //! The defaults leak nothing and let no pod start without its sidecar, also with the values of the last release.
 
+use programs::upstream::V1_19;
 use serde_json::{Value, json};
 
 use crate::cluster::Cluster;
 use crate::notes::notes_on;
 use crate::render::{Copy, Objects, arguments, chart_folder, container, object, pod, render, render_chart, reusing};
+use crate::upstream_chart::defaults_of;
 
 const FORMER: &str = include_str!("golden/former-values.yaml");
 const ASKED: &str = "--set=dapr_rbac.secretReader.enabled=true";
@@ -78,7 +80,9 @@ fn the_guard_is_on_wherever_it_can_tell_that_the_injector_was_away() {
     let strict = render(&["--set", upstreams, "--set=dapr_sidecar_injector.guard=deny"]);
     assert_eq!(guard(&strict), Some(&json!("false")));
     for flag in ["--set=dapr_sidecar_injector.guard=none", &format!("--set={upstreams}"), "--kube-version=1.29.0"] {
-        assert_eq!(guard(&render(&[flag])), None, "{flag}");
+        let objects = render(&[flag]);
+        let is_warned = objects.values().any(|it| it["data"]["warnings"].to_string().contains("the default guard"));
+        assert_eq!((guard(&objects), is_warned), (None, !flag.contains("guard=none")), "{flag}");
     }
 }
 
@@ -90,6 +94,15 @@ fn reused_values_of_the_last_release_get_the_new_defaults() {
     assert!(!serves_backlog(&objects) && !serves_backlog(&default));
     let strict = render_chart(&reused.folder(), &["--set=dapr.dapr_sidecar_injector.guard=deny"]);
     assert_eq!(guard(&strict), Some(&json!("false")));
+    for values in [FORMER.into(), defaults_of(&V1_19).to_string()] {
+        let reused = reusing(&values);
+        let upgrade = |cluster: &Cluster, set| {
+            readers(&render_chart(&reused.folder(), &[&cluster.flags()[..], &["--is-upgrade", set]].concat())).len()
+        };
+        let (installed, harmless) = (binding_of("dapr"), "--set=global.logAsJson=true");
+        assert_eq!([upgrade(&installed, harmless), upgrade(&Cluster::with([]), harmless)], [1, 0]);
+        assert_eq!(upgrade(&installed, "--set=dapr.dapr_rbac.secretReader.enabled=false"), 0);
+    }
     let notes = notes_on("2027-01-01", &reused, &[]);
     for part in ["dapr_sidecar_injector.guard=none", "dapr_scheduler.serveBacklog=true", "--reset-then-reuse-values"] {
         assert!(notes.contains(part), "{part}: {notes}");

@@ -94,8 +94,8 @@ fn a_packaged_chart_has_its_definitions_and_needs_no_value_for_its_images() {
     let definitions = objects(&fs::read_to_string(folder.path().join("crds.yaml")).unwrap());
     assert_eq!(definitions.len(), crds::definitions().len());
     // The package knows its own values, in which `null` removes a key.
-    let unset = render_chart(&package, &["--set", "dapr_rbac.secretReader.enabled=null"]);
-    assert!(unset.keys().all(|(_, _, name)| name != "secret-reader"));
+    let unset = render_chart(&package, &["--set", "global.scheduler.enabled=null"]);
+    assert!(unset.keys().all(|(_, _, name)| name != "dapr-scheduler-server"));
     let mirrored = ["--set", "global.registry=mirror.example/dapr"];
     // `--reuse-values` replaces the values of this chart by those of the installed one.
     let reused = folder.path().join("dapr");

@@ -72,10 +72,10 @@ fn an_expired_leftover_is_refused_unless_the_values_renew_it() {
 
 /// With server-side apply, Helm deletes the fields that it wrote and no longer renders.
 #[test]
-fn an_authority_from_the_former_values_is_rendered_again() {
+fn an_authority_from_the_former_values_is_left_alone() {
     let valid = certificate(2049);
-    let data = |objects: &Objects| object(objects, "Secret", BUNDLE)["data"].clone();
-    let left = left(&[&authority(&valid, &valid)], &valid, &valid);
-    assert_ne!(data(&left), Value::Null);
-    assert_eq!(data(&Cluster::with(left.values()).render(&[])), data(&left));
+    let values = authority(&valid, &valid);
+    let cluster = Cluster::with(left(&[&values], &valid, &valid).values());
+    assert!(cluster.render(&[]).keys().all(|(kind, ..)| kind != "Secret"));
+    assert_ne!(object(&cluster.render(&[&values]), "Secret", BUNDLE)["data"], Value::Null);
 }

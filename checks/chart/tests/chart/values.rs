@@ -116,7 +116,7 @@ fn values_of_an_older_chart_render_with_valid_images_and_the_authority_that_was_
 fn reused_values_of_the_former_release_bring_the_images_of_this_one() {
     let reused = |values: &str, arguments: &[&str]| render_chart(&reusing(values).folder(), arguments);
     let former = include_str!("golden/former-values.yaml");
-    assert_eq!(reused(former, &[]), render(&["--set", "dapr_rbac.secretReader.enabled=true"]));
+    assert_eq!(reused(former, &[]), render(&[]));
     // The same with an older default sidecar.
     for chart in ["1.19.0", "1.19.0+1"] {
         let values = former.replacen("1.19.3", chart, 1).replacen("1.19.3", "1.19.0", 1);
@@ -127,8 +127,8 @@ fn reused_values_of_the_former_release_bring_the_images_of_this_one() {
         variable(container(&pinned, "dapr-sidecar-injector"), "SIDECAR_IMAGE"),
         Some("ghcr.io/dapr/daprd:1.17.5")
     );
-    let removed = reused(&former.replace("  secretReader:\n    enabled: true\n", "  secretReader:\n"), &[]);
-    assert!(removed.keys().all(|(_, _, name)| name != "secret-reader"), "`null` is forgotten");
+    let removed = reused(&former.replace("  scheduler:\n    enabled: true\n", "  scheduler:\n"), &[]);
+    assert!(removed.keys().all(|(_, _, name)| name != "dapr-scheduler-server"), "`null` is forgotten");
 }
 
 #[test]
@@ -159,8 +159,7 @@ fn null_removes_a_key_as_in_helm() {
         let objects = render(&["--set", set]);
         assert!(objects.keys().all(|(k, _, n)| (k.as_str(), n.as_str()) != (kind, name)), "{set}: {kind} {name}");
     };
-    gone("dapr_rbac.secretReader.enabled=null", "Role", "secret-reader");
-    gone("dapr.dapr_rbac.secretReader.enabled=null", "Role", "secret-reader");
+    gone("dapr.dapr_sidecar_injector.enabled=null", "Deployment", "dapr-sidecar-injector");
     gone("dapr_sidecar_injector.enabled=null", "Deployment", "dapr-sidecar-injector");
     gone("global.scheduler.enabled=null", "StatefulSet", "dapr-scheduler-server");
     let nothing = "dapr_sidecar_injector.ignoreEntrypointTolerations=null,dapr_sidecar_injector.kubeClusterDomain=null";
