@@ -21,7 +21,7 @@ pub(super) const SECRETS: &str = "docs/security.md#secrets-that-apps-read";
 
 /// Lists the pods of apps that read Secrets with [`SECRET_READER`] in this namespace, if they read any.
 pub(super) fn secret_readers(facts: &Facts, namespace: &str) -> String {
-    let is_bound = |pod: &&Pod| pod.namespace == namespace && pod.service_account == "default";
+    let is_bound = |pod: &&Pod| pod.namespace == namespace && pod.account == "default";
     let pods: Vec<_> = facts.pods.iter().flatten().filter(is_bound).collect();
     if pods.is_empty() { "no pod with a sidecar".into() } else { listed(&pods) }
 }
@@ -34,7 +34,8 @@ pub fn secret_reader(facts: &Facts) -> Option<Verdict> {
          account is used by {}",
         secret_readers(facts, namespace)
     );
-    let fix = "this release has no such binding: give those apps a narrower Role, upgrade, and replace the root";
+    let fix =
+        "give those apps a narrower Role, and upgrade, which removes it; then replace the root and retire the old one";
     Some(Verdict::warning(message, fix, SECRETS))
 }
 
@@ -51,7 +52,10 @@ pub fn backlog(facts: &Facts) -> Option<Verdict> {
     let is_open = facts.service(Role::Scheduler)?.has_switch("--serve-backlog");
     let message =
         format!("this release closes /backlog by default, so the autoscalers {users} cannot start their apps");
-    let (fix, link) = ("set dapr_scheduler.serveBacklog=true", "docs/scheduler.md#waking-an-app-for-its-jobs");
+    let (fix, link) = (
+        "set dapr_scheduler.serveBacklog=true, without --reuse-values",
+        "docs/scheduler.md#waking-an-app-for-its-jobs",
+    );
     (!is_open).then(|| Verdict::warning(message, fix, link))
 }
 

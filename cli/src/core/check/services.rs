@@ -25,7 +25,7 @@ fn effect(role: Role) -> &'static str {
     match role {
         Role::Operator => "sidecars cannot start, and get no changes",
         Role::Sentry => "sidecars cannot start, and certificates are not renewed",
-        Role::Injector => "new pods get no sidecar",
+        Role::Injector => "new pods cannot get their sidecar",
         Role::Placement => "actors stop",
         Role::Scheduler => "jobs, reminders and workflows wait",
     }

@@ -48,8 +48,7 @@ fn diagnosis(facts: &Facts, role: Role, client: Option<&WebhookClientConfig>) ->
 pub fn injection(facts: &Facts) -> Verdict {
     let webhook = match &facts.injector_webhook {
         Err(Unseen::Absent) => {
-            let message =
-                "the MutatingWebhookConfiguration dapr-sidecar-injector does not exist: new pods get no sidecar";
+            let message = "the MutatingWebhookConfiguration dapr-sidecar-injector does not exist: new pods cannot get their sidecar";
             return Verdict::failed(message, "run helm upgrade", "docs/upgrade.md");
         }
         Err(_) => None,
@@ -64,7 +63,7 @@ pub fn injection(facts: &Facts) -> Verdict {
         (_, Ok(true)) => return Verdict::ok("the API server reaches the injector"),
         (Err(reason), _) => return Verdict::unknown(&format!("a dry run of a pod: {reason}")),
         _ if facts.service(Role::Injector).is_some_and(|injector| injector.ready() == 0) => {
-            "new pods get no sidecar".into()
+            "new pods cannot get their sidecar".into()
         }
         (_, Err(reason)) => return Verdict::unknown(reason),
         _ if has_selectors => {
@@ -72,7 +71,7 @@ pub fn injection(facts: &Facts) -> Verdict {
                 format!("the webhook has selectors, and was not called for a pod in {namespace}; try --namespace");
             return Verdict::unknown(&reason);
         }
-        _ => "the API server does not reach the injector, so new pods get no sidecar".to_owned(),
+        _ => "the API server does not reach the injector, so new pods cannot get their sidecar".to_owned(),
     };
     let (cause, fix) = diagnosis(facts, Role::Injector, webhook.map(|webhook| &webhook.client_config));
     Verdict::failed(format!("{symptom}; {cause}"), fix, NETWORK)

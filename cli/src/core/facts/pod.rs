@@ -29,7 +29,6 @@ pub struct Pod {
     /// The name of the pod's ServiceAccount.
     pub account: String,
     pub address: Option<String>,
-    pub service_account: String,
     pub is_ready: bool,
     /// When the pod's readiness last changed, or else when the pod was created.
     pub since: Option<Timestamp>,
@@ -151,7 +150,6 @@ impl Pod {
             app_id: (asks || sidecar.is_some()).then(|| app_id.unwrap_or(name).into()),
             account: spec.service_account_name.as_deref().unwrap_or("default").into(),
             address: status.pod_ip.clone(),
-            service_account: spec.service_account_name.clone().unwrap_or_else(|| "default".into()),
             is_ready,
             since: changed.or(metadata.creation_timestamp.as_ref()).map(|time| time.0),
             start_time: start_time(spec),

@@ -15,6 +15,9 @@ use crate::core::output::words::some;
 const OWN_SECRETS: &str =
     "ask for single Secrets of the pod's namespace by their names, and for none that belongs to the control plane";
 
+/// Stands for the name of a Secret in a command. No Secret can have it, so the unchanged command grants nothing.
+const UNKNOWN: &str = "SECRET";
+
 /// The causes for Components that were started without the value of a Secret. It is only a note in a ready pod, whose
 /// Component may have been corrected since.
 pub fn causes(app: &Subject<'_>) -> Vec<Cause> {
@@ -52,12 +55,11 @@ pub fn refusal<'a>(pod: &Pod, lines: impl Iterator<Item = &'a Line>) -> Option<(
 /// The advice if requests to a store of Kubernetes' Secrets fail, and the log does not say why. daprd logs the error,
 /// and with it the Secret's name, only at `debug`.
 pub fn advice(pod: &Pod) -> String {
-    let all = format!("{} allow all Secrets of the namespace, and ", commands(pod, &[]));
     format!(
-        "if the Secret exists, the ServiceAccount {} lacks a Role for it: {}with dapr.io/log-level: debug you get the \
-         commands for that Secret alone",
+        "if the Secret exists, the ServiceAccount {} lacks a Role for it: run {} with its name in place of {UNKNOWN}; \
+         with dapr.io/log-level: debug the log has that name",
         pod.account,
-        if may_be_beside_control_plane(pod) { "" } else { &all }
+        commands(pod, &[UNKNOWN])
     )
 }
 
@@ -73,9 +75,9 @@ fn may_be_granted(pod: &Pod, name: &str) -> bool {
     is_subdomain(name) && name != CA && !is_of_dapr
 }
 
-/// The commands that let the pod's ServiceAccount get these Secrets, or without `names` all Secrets of its namespace.
+/// The commands that let the pod's ServiceAccount get these Secrets. `names` must not be empty, or they grant all.
 fn commands(Pod { namespace, account, .. }: &Pod, names: &[&str]) -> String {
-    let role = format!("{account}-reads-{}", names.first().unwrap_or(&"secrets"));
+    let role = format!("{account}-reads-{}", names.first().unwrap_or(&UNKNOWN));
     let only: String = names.iter().flat_map(|name| [" --resource-name ", name]).collect();
     format!(
         "`kubectl create role {role} --namespace {namespace} --verb get --resource secrets{only}` and \

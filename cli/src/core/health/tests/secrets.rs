@@ -49,12 +49,9 @@ fn the_refusal_comes_before_the_failure_of_the_component_that_lacks_the_value() 
 }
 
 #[test]
-fn without_a_log_line_the_role_is_for_all_secrets_but_never_in_the_namespace_of_the_control_plane() {
-    let words = |home| till(home).counts(2, &[FAILS], &[]).is(Health::Healthy, "(ComponentFails)");
-    assert!(words("dapr-system").contains("--namespace shop --verb get --resource secrets`"));
-    for words in ["shop", ""].map(words) {
-        assert!(words.contains("ServiceAccount till") && !words.contains("kubectl create"), "{words}");
-    }
+fn without_a_log_line_the_role_is_still_for_one_secret() {
+    let words = till("dapr-system").counts(2, &[FAILS], &[]).is(Health::Healthy, "(ComponentFails)");
+    assert!(words.contains("--namespace shop --verb get --resource secrets --resource-name SECRET`"), "{words}");
     assert!(asking("shop", &refusal("db", "shop")).contains("--resource-name db`"));
 }
 
