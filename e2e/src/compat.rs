@@ -2,6 +2,7 @@
 //! commands, and changes of the control plane.
 
 pub mod app_group;
+pub mod argocd;
 pub mod bundle;
 pub mod interruptions;
 pub mod pages;

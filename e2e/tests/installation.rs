@@ -1,6 +1,7 @@
 //! The chart with its values, on several platforms, and the release that users install.
 
 pub mod compat_cilium;
+pub mod compat_defaults;
 pub mod compat_documents;
 pub mod compat_gitops;
 pub mod compat_hardened;

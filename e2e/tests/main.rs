@@ -30,6 +30,7 @@ const FILES: &[&[e2e::suite::needs::Test]] = &[
     installation::compat_cilium::TESTS,
     harness::compat_crates::TESTS,
     resources::compat_crds::TESTS,
+    installation::compat_defaults::TESTS,
     disruptions::compat_disruption::TESTS,
     installation::compat_documents::TESTS,
     certificates::compat_external_issuer::TESTS,

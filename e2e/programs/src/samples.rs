@@ -15,6 +15,9 @@ use crate::modules::{e2e_folder, go_build};
 /// Each has a folder, a program and an image of this name. The tutorial has one more.
 pub const NAMES: [&str; 4] = ["actor-host", "order-processor", "order-service", "payment-service"];
 
+/// An admission webhook, whose image only its test loads.
+pub const ANNOTATOR: &str = "annotator";
+
 /// Returns the images, and builds the programs if they are not in the cache.
 pub fn images(cache: &Cache) -> Result<Vec<Image>> {
     let folder = build(cache)?;
@@ -39,7 +42,7 @@ pub fn build(cache: &Cache) -> Result<PathBuf> {
     let recipe = recipe()?;
     let entry = Entry { name: "samples", version: "1", recipe: &recipe };
     cache.get(&entry, |to, log| {
-        let packages = NAMES.into_iter().chain([sample::NAME]).map(|name| format!("./{name}"));
+        let packages = NAMES.into_iter().chain([sample::NAME, ANNOTATOR]).map(|name| format!("./{name}"));
         command::logged(go_build("-s -w", to).args(packages).current_dir(&sources), log)
     })
 }

@@ -17,7 +17,7 @@ pub const INSTALL: &str = "docs/install.md";
 pub const SECURITY: &str = "docs/security.md";
 /// Sentry's tests run its commands with OpenBao.
 pub const EXTERNAL_ISSUER: &str = "docs/external-issuer.md";
-/// Has the values for production.
+/// Its commands install the control plane with the values for production.
 pub const PRODUCTION: &str = "docs/production.md";
 /// Pages for an installed control plane, in the order in which their commands are run.
 pub const INSTALLED: &[&str] = WITH_COMMANDS.split_at(4).1;
@@ -147,7 +147,7 @@ mod tests {
 
     #[test]
     fn every_command_is_run_or_a_comment_says_why_not() {
-        let followed = [&[TUTORIAL, EXTERNAL_ISSUER], WITH_COMMANDS].concat();
+        let followed = [&[TUTORIAL, EXTERNAL_ISSUER, PRODUCTION], WITH_COMMANDS].concat();
         for page in pages() {
             let text = std::fs::read_to_string(workspace().join(&page)).unwrap();
             for language in ["bash", "console", "shell"] {

@@ -40,7 +40,7 @@ pub fn programs() -> Result<Vec<Programs>> {
     Ok(vec![Programs { architecture: Architecture::HOST, folder: ours::programs()?, sample }])
 }
 
-/// Removes the control plane and its certificate authority, which a command on a page keeps.
+/// Removes the control plane and its certificate authority, which Helm keeps.
 pub fn remove_control_plane(cluster: &Cluster) -> Result<()> {
     output(cluster.helm().args(["uninstall", RELEASE, "--namespace", NAMESPACE, "--wait", "--ignore-not-found"]))?;
     let secret = ["delete", "secret", "dapr-trust-bundle", "--ignore-not-found", "--namespace", NAMESPACE];

@@ -114,6 +114,10 @@ promises! {
         REFUSED_IN_EXCHANGE = 40_000 + 70_000,
             "An application schedules jobs while upstream's scheduler leaves or returns.",
             "Some of its new jobs fail for";
+        /// Outside of this code: DNS names the deleted pods for 30 s, and a sidecar waits 20 s at one.
+        WITHOUT_HOOKS = 30_000 + 20_000 + 10_000,
+            "You replace upstream's placement, or go back to it, without hooks, as Argo CD does.",
+            "Calls of actors wait";
         CONVERSION = 2_000, "You replace upstream's operator, or go back to it.", "Subscriptions may be unreadable for";
         /// Outside of this code: upstream's placement elects a leader 2 to 4 s after its start. It then adds hosts one
         /// by one, so daprd cancels the calls that have piled up after 2 s, and repeats them a second later.
@@ -179,6 +183,10 @@ pub enum Fault {
     /// A rollback to upstream.
     RolledBack {
         scheduler_places: bool,
+    },
+    /// An upgrade from upstream, or the way back, without the chart's hooks.
+    WithoutHooks {
+        goes_back: bool,
     },
 }
 
@@ -267,6 +275,9 @@ impl Fault {
             Self::RolledBack { scheduler_places } => {
                 let actors = if scheduler_places { UPSTREAMS_ETCD } else { UPSTREAMS_PLACEMENT };
                 Bounds { actors, forgets_new_jobs: true, ..exchanged }
+            }
+            Self::WithoutHooks { goes_back } => {
+                Bounds { actors: WITHOUT_HOOKS, forgets_new_jobs: goes_back, ..exchanged }
             }
         }
     }

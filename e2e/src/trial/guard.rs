@@ -1,4 +1,4 @@
-//! The admission policy that the chart installs with `guard: deny`, for the namespace of one test.
+//! The guard: the admission policy that refuses pods without their sidecar.
 
 use std::time::Duration;
 
@@ -19,37 +19,16 @@ const REFUSAL: &str = "the pod has no Dapr sidecar";
 const KINDS: &str = "validatingadmissionpolicies,validatingadmissionpolicybindings";
 
 impl Trial {
-    /// Runs `test` with the policy.
-    pub async fn with_guard(&self, test: impl AsyncFnOnce() -> Result<()>) -> Result<()> {
-        self.cluster.admin().apply(&self.policy("deny")?)?;
-        let outcome = test().await;
-        outcome.and(self.cluster.kubectl(&["delete", KINDS, "dapr-sidecar-injector"]).map(drop))
-    }
-
-    /// `guard`: the chart's value, `deny` or `warn`.
-    fn policy(&self, guard: &str) -> Result<String> {
+    /// Runs `test` with the guard `deny` for this namespace. The release must have no guard.
+    pub async fn with_strict_guard(&self, test: impl AsyncFnOnce() -> Result<()>) -> Result<()> {
         let label = r"dapr_sidecar_injector.namespaceSelector.matchLabels.kubernetes\.io/metadata\.name";
         let mut helm = self.cluster.helm();
         helm.args(["template", RELEASE]).arg(chart_folder());
         helm.args(["--namespace", NAMESPACE, "--show-only", "templates/injector/guard.yaml"]);
-        let guard = format!("dapr_sidecar_injector.guard={guard}");
-        helm.args(["--set", &guard, "--set", &format!("{label}={}", self.namespace)]);
-        output(&mut helm)
-    }
-
-    /// Waits until the policy in its form `warn` admits an annotated pod with a warning, because no injector answers.
-    /// Restores the policy, which takes effect a moment later.
-    pub async fn warns_about_annotated_pods(&self) -> Result<()> {
-        self.cluster.admin().apply(&self.policy("warn")?)?;
-        let pod = probe_pod("bare");
-        wait_for("an annotated pod is admitted with a warning", TAKES_EFFECT, async || {
-            let answer = self.dry_run(&pod).await?;
-            let is_warned = answer.warnings.iter().any(|warning| warning.contains(REFUSAL));
-            ensure!(answer.status == 201 && is_warned, "{}: {:?}", answer.status, answer.warnings);
-            Ok(Some(()))
-        })
-        .await?;
-        self.cluster.admin().apply(&self.policy("deny")?)
+        helm.args(["--set", "dapr_sidecar_injector.guard=deny", "--set", &format!("{label}={}", self.namespace)]);
+        self.cluster.admin().apply(&output(&mut helm)?)?;
+        let outcome = test().await;
+        outcome.and(self.cluster.kubectl(&["delete", KINDS, "dapr-sidecar-injector"]).map(drop))
     }
 
     /// Waits until an annotated pod is refused, because no injector answers.

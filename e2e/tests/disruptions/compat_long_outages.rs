@@ -10,8 +10,7 @@ use cluster::nodes::{ALL, CONTROL_PLANE};
 use cluster::pods::restarts;
 use cluster::wait_for;
 use e2e::compat;
-use e2e::compat::pages::{PRODUCTION, yaml_blocks};
-use e2e::suite::needs::{Needs, WHOLE_CONTROL_PLANE};
+use e2e::suite::needs::{NEW_INSTALLATION, Needs};
 use e2e::suite::program::Program;
 use e2e::traffic::Traffic;
 use e2e::trial::{App, Trial, with_kept_namespace};
@@ -20,8 +19,9 @@ use kube::api::ListParams;
 use kube::{Api, ResourceExt as _};
 use programs::progress::say;
 use quickstart::applications::NAMESPACE as SAMPLES;
-use serde_json::Value;
 use tokio::time::{Instant, sleep};
+
+use crate::installation::compat_defaults::production;
 
 e2e::tests! {
     IN_PRODUCTION.about(&[Operator]) => [operator],
@@ -33,22 +33,13 @@ e2e::tests! {
 }
 
 const SERIES: &str = "long-outage";
-const IN_PRODUCTION: Needs = WHOLE_CONTROL_PLANE
-    .values(production)
-    .reading(&[PRODUCTION])
-    .with(&[Program::AllSidecars])
-    .timed()
-    .in_series(SERIES);
+const IN_PRODUCTION: Needs =
+    NEW_INSTALLATION.values(production).with(&[Program::AllSidecars]).timed().in_series(SERIES);
 const OUTAGE: Duration = Duration::from_mins(3);
 const RECOVERY: Duration = Duration::from_mins(1);
 /// Outside of this code: daprd stays on its dead connection until TCP repeats a packet, after up to 120 s.
 const RETRANSMISSION: Duration = Duration::from_secs(120 + 10);
 const TIMEOUT: Duration = Duration::from_mins(3);
-
-fn production() -> Value {
-    let blocks = yaml_blocks(PRODUCTION).expect("the manual");
-    serde_yaml::from_str(blocks.first().expect("it has the values")).expect("they are YAML")
-}
 
 async fn app_pods(trial: &Trial) -> Result<Vec<Pod>> {
     let injected = ListParams::default().labels("dapr.io/sidecar-injected");

@@ -13,9 +13,10 @@ use e2e::trial::{App, Trial, with_namespace};
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Api, ListParams};
 use quickstart::applications::wait_until_ready;
+use serde_json::{Value, json};
 
 e2e::tests! {
-    WHOLE_CONTROL_PLANE.about(&[Operator, Injector]) => [
+    WHOLE_CONTROL_PLANE.values(without_guard).about(&[Operator, Injector]) => [
         no_pod_lacks_its_sidecar_unnoticed_after_the_control_plane_was_away,
     ],
 }
@@ -24,6 +25,10 @@ const TIMEOUT: Duration = Duration::from_mins(3);
 
 /// A workload of the control plane, such as `deployment/dapr-sentry`, and its number of replicas.
 type Workload = (String, String);
+
+fn without_guard() -> Value {
+    json!({ "dapr_sidecar_injector": { "guard": "none" } })
+}
 
 fn workloads(cluster: &Cluster) -> Result<Vec<Workload>> {
     let each = "jsonpath={range .items[*]}{.kind}/{.metadata.name} {.spec.replicas}{'\\n'}{end}";
@@ -98,7 +103,7 @@ async fn black_out(open: &Trial, guarded: &Trial) -> Result<()> {
 async fn no_pod_lacks_its_sidecar_unnoticed_after_the_control_plane_was_away() -> Result<()> {
     with_namespace("blackout", async |open| {
         with_namespace("blackout-guarded", async |guarded| {
-            guarded.with_guard(async || black_out(open, guarded).await).await
+            guarded.with_strict_guard(async || black_out(open, guarded).await).await
         })
         .await
     })

@@ -110,7 +110,7 @@ async fn follow_the_documentation(trial: &Trial) -> Result<()> {
     let bundle = Bundle::read(access).await?;
     terminal.follow(INSTALL)?;
     install(&terminal, access).await?;
-    ensure!(Bundle::read(access).await?.ca() == bundle.ca(), "the saved certificate authority is not used");
+    ensure!(Bundle::read(access).await?.ca() != bundle.ca(), "the commands have left the certificate authority");
     Ok(())
 }
 

@@ -1,16 +1,21 @@
 //! One `helm upgrade` replaces another control plane by this one under load, and a rollback restores it, as a user would
-//! do it. Together the tests cover each release, each change, both kinds of placement, HA, and both versions of Helm.
+//! do it. Together the tests cover each release, each change, both kinds of placement, HA, both versions of Helm, and the
+//! way of Argo CD.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use cluster::access::Port;
+use cluster::control_plane::METRICS_PORT;
 use cluster::control_plane::helm::{NAMESPACE as SYSTEM, RELEASE, SCHEDULER_VARIABLE, WAIT, sidecar_values};
+use cluster::control_plane::installation::load_control_plane;
 use cluster::options::{ControlPlane, Up};
 use cluster::{Cluster, stuck, wait_for};
 use e2e::compat;
 use e2e::compat::app_group::RELEASES;
+use e2e::compat::argocd;
 use e2e::compat::bundle::Bundle;
 use e2e::compat::interruptions::{Interruptions, observe_during};
 use e2e::compat::placement_hosts::PlacementHosts;
@@ -55,6 +60,13 @@ e2e::tests! {
     ],
     EMPTY_CLUSTER.with(&[AllSidecars, Former(former::LATEST)]).timed().about(SERVICES) => [
         the_latest_release_with_ha_is_replaced_under_load_and_comes_back,
+        argo_cd_replaces_the_latest_release_under_load_and_goes_back,
+    ],
+    EMPTY_CLUSTER.with(&[AllSidecars, Upstream118]).timed().about(SIDECARS_PEERS) => [
+        argo_cd_replaces_upstreams_1_18_under_load,
+    ],
+    EMPTY_CLUSTER.with(&[AllSidecars, Upstream119]).timed().about(SIDECARS_PEERS) => [
+        argo_cd_replaces_upstreams_1_19_under_load_and_goes_back,
     ],
 }
 
@@ -79,6 +91,8 @@ pub struct Installed {
     commit: &'static str,
     ha: bool,
     scheduler_places: bool,
+    /// Whether Argo CD applies the chart, so that there is no Helm release and no hook.
+    is_synced: bool,
 }
 
 /// A step of the user.
@@ -96,10 +110,18 @@ pub enum Change {
 
 impl Change {
     const AND_BACK: &[Self] = &[Self::ReuseValues, Self::Rollback];
+    const VALUES_AND_BACK: &[Self] = &[Self::Values, Self::Rollback];
     const ALL: &[Self] = &[Self::ReuseValues, Self::Rollback, Self::Values];
 
     /// Follows docs/upgrade.md.
     fn make(self, cluster: &Cluster, installed: Installed, values: &Path) -> Result<()> {
+        if installed.is_synced {
+            let set = [&format!("global.controlPlane.tag={VERSION}"), "dapr_rbac.secretReader.enabled=true"];
+            let ours = render(cluster, &chart_folder(), values, &set)?;
+            let former = render(cluster, &installed.built()?.join("chart"), values, &[])?;
+            let (to, from) = if self == Self::Rollback { (former, ours) } else { (ours, former) };
+            return argocd::sync(cluster, &to, Some(&from));
+        }
         let mut helm = if let Self::SchedulerPlaces(_) = self { cluster.helm_4()? } else { cluster.helm() };
         let chart = chart_folder();
         match self {
@@ -113,7 +135,6 @@ impl Change {
             let changed = stuck::run_unless_stuck(&mut helm, cluster, SYSTEM);
             return changed.and(installed.run_hook(cluster, "finish"));
         }
-        helm.args(["--set", "dapr_sidecar_injector.guard=deny"]);
         if installed.commit == former::LATEST {
             helm.arg(format!("--set=global.controlPlane.tag={VERSION}"));
         }
@@ -130,10 +151,37 @@ impl Change {
     }
 }
 
-async fn all_services_have_the_tag(trial: &Trial, tag: &str) -> Result<()> {
+fn render(cluster: &Cluster, chart: &Path, values: &Path, set: &[&str]) -> Result<NamedTempFile> {
+    let values: Vec<_> = sidecar_values().into_iter().chain([values.to_owned()]).collect();
+    argocd::render(cluster, chart, &values, set)
+}
+
+/// Fails unless an upgrade has brought the safe defaults, and has kept the Role with which apps read Secrets.
+async fn has_the_defaults_of_an_upgrade(trial: &Trial) -> Result<()> {
+    trial.cluster.kubectl(&["get", "validatingadmissionpolicybinding", "dapr-sidecar-injector"])?;
+    trial.cluster.kubectl(&["get", "rolebinding", "dapr-secret-reader", "--namespace=default"])?;
+    let port = Port { namespace: SYSTEM, pod: "dapr-scheduler-server-0", number: METRICS_PORT };
+    let answer = trial.access.ask(port, "GET", &format!("/backlog?namespace={NAMESPACE}&app=a"), None).await?;
+    ensure!(!answer.body.starts_with('{'), "/backlog answers {}", answer.body);
+    Ok(())
+}
+
+/// Fails unless every pod runs the program of the former release with this commit, or else that of the working tree.
+///
+/// Both may have the same version, so a former release has its commit as its tag. A tag does not prove what is in the
+/// image, but [`former::build`] also appends the commit to the version that the programs report.
+async fn all_services_run(trial: &Trial, commit: Option<&str>) -> Result<()> {
     compat::control_plane_is_rolled_out(&trial.cluster)?;
+    let tag = commit.unwrap_or(VERSION);
     for pod in cluster::control_plane::pods(&trial.access).await? {
-        ensure!(pod.version == tag, "{} runs {} instead of {tag}", pod.name, pod.version);
+        ensure!(pod.version == tag, "{} has the tag {} instead of {tag}", pod.name, pod.version);
+        let port = Port { namespace: SYSTEM, pod: &pod.name, number: METRICS_PORT };
+        let metrics = trial.access.ask(port, "GET", "/metrics", None).await?.body;
+        let version =
+            metrics.lines().find_map(|line| line.strip_prefix("dapr_build_info{version=\"")?.split('"').next());
+        let version = version.with_context(|| format!("{} reports no version", pod.name))?;
+        let built_from = version.split_once('+').map(|(_, commit)| commit);
+        ensure!(built_from == commit, "{} has the tag {tag}, but its program reports {version}", pod.name);
     }
     Ok(())
 }
@@ -183,7 +231,7 @@ pub fn long_form(mut object: Value) -> Value {
 
 impl Installed {
     pub const fn upstreams(control_plane: ControlPlane, ha: bool) -> Self {
-        Self { control_plane, commit: "", ha, scheduler_places: false }
+        Self { control_plane, commit: "", ha, scheduler_places: false, is_synced: false }
     }
 
     const fn former(commit: &'static str) -> Self {
@@ -207,12 +255,25 @@ impl Installed {
         values_file(&json!({ "global": global }))
     }
 
+    /// The folder with its programs and its chart.
+    fn built(self) -> Result<PathBuf> {
+        let (cache, release) = (Cache::of_user()?, self.control_plane.release());
+        release.map_or_else(|| former::build(&cache, self.commit), |it| it.build(&cache, Part::ControlPlane))
+    }
+
+    async fn apply(self, options: Up) -> Result<()> {
+        if !self.is_synced {
+            return compat::change_control_plane(options).await;
+        }
+        let cluster = Cluster::current()?;
+        load_control_plane(&options, &cluster)?;
+        let values: Vec<_> = sidecar_values().into_iter().chain(options.values).collect();
+        argocd::sync(&cluster, &argocd::render(&cluster, &self.built()?.join("chart"), &values, &[])?, None)
+    }
+
     /// Installs its chart and its CRDs.
     pub async fn install(self, values: &Path) -> Result<()> {
-        let cache = Cache::of_user()?;
-        let release = self.control_plane.release();
-        let built =
-            release.map_or_else(|| former::build(&cache, self.commit), |it| it.build(&cache, Part::ControlPlane))?;
+        let (release, built) = (self.control_plane.release(), self.built()?);
         say(format!("installing {}, HA: {}", release.map_or(self.commit, |it| it.version), self.ha));
         let options = Up {
             control_plane: self.control_plane,
@@ -225,9 +286,9 @@ impl Installed {
             // If several replicas of upstream's sentry start without a certificate authority, each makes its own.
             let single = values_file(&json!({ "global": { "ha": { "replicaCount": 1 } } }))?;
             let values = vec![values.to_owned(), single.path().to_owned()];
-            compat::change_control_plane(Up { values, ..options.clone() }).await?;
+            self.apply(Up { values, ..options.clone() }).await?;
         }
-        compat::change_control_plane(options).await
+        self.apply(options).await
     }
 
     /// Helm runs only the hooks of the chart to which it goes back, so the user runs these for upstream's.
@@ -244,6 +305,7 @@ impl Installed {
         match change {
             _ if self.commit == former::FIRST => Fault::UpgradedFromFirst,
             _ if self.control_plane == ControlPlane::Ours => Fault::UpgradedFromOurs,
+            _ if self.is_synced => Fault::WithoutHooks { goes_back: change == Change::Rollback },
             Change::Rollback => Fault::RolledBack { scheduler_places: self.scheduler_places },
             Change::SchedulerPlaces(false) => Fault::UpgradedFromOurs,
             _ => Fault::Upgraded { with_1_17 },
@@ -259,7 +321,10 @@ impl Installed {
         ensure!(after == before, "the resources were\n{before}\nand are\n{after}");
         hooks_have_cleaned_up(&trial.cluster).await?;
         if self.commit == former::LATEST {
-            all_services_have_the_tag(trial, if change == Change::Rollback { self.commit } else { VERSION }).await?;
+            all_services_run(trial, (change == Change::Rollback).then_some(self.commit)).await?;
+        }
+        if change != Change::Rollback {
+            has_the_defaults_of_an_upgrade(trial).await?;
         }
         // From older releases, this needs the CRDs that the upgrade has applied.
         store_fields_of_1_19(trial).await
@@ -383,7 +448,7 @@ async fn deploy_reloading(trial: &Trial) -> Result<()> {
 }
 
 /// Stores objects with the fields that 1.19 has added, and fails if the API server drops them.
-async fn store_fields_of_1_19(trial: &Trial) -> Result<()> {
+pub async fn store_fields_of_1_19(trial: &Trial) -> Result<()> {
     let requires = json!([{ "eventType": "activity.completed", "name": "check", "appID": "risk" }]);
     let rule = json!({ "callers": [{ "appID": "shop" }], "activities": [{ "name": "pay", "requires": requires }] });
     let policy = json!({ "scopes": ["payments"], "spec": { "rules": [rule] } });
@@ -433,6 +498,9 @@ async fn disturbances(sidecars: &[Sidecar]) -> Result<Vec<Disturbances>> {
 async fn make_changes(trial: &Trial, installed: Installed, changes: &[Change]) -> Result<()> {
     let values = installed.values()?;
     installed.install(values.path()).await.context("install the chart before")?;
+    if installed.commit == former::LATEST {
+        all_services_run(trial, Some(installed.commit)).await?;
+    }
     if installed.control_plane == ControlPlane::Upstream {
         store_fields_of_1_19(trial).await?;
     }
@@ -472,4 +540,19 @@ async fn upstreams_1_19_with_ha_is_replaced_under_load_and_comes_back() -> Resul
 
 async fn upstreams_1_17_is_replaced_under_load_and_comes_back() -> Result<()> {
     replace(Installed::upstreams(ControlPlane::Upstream117, false), Change::AND_BACK).await
+}
+
+async fn argo_cd_replaces_the_latest_release_under_load_and_goes_back() -> Result<()> {
+    replace(Installed { is_synced: true, ..Installed::former(former::LATEST) }, Change::VALUES_AND_BACK).await
+}
+
+/// The way back would apply the CRDs of 1.18, which drop the fields of 1.19.
+async fn argo_cd_replaces_upstreams_1_18_under_load() -> Result<()> {
+    let installed = Installed { is_synced: true, ..Installed::upstreams(ControlPlane::Upstream118, false) };
+    replace(installed, &[Change::Values]).await
+}
+
+async fn argo_cd_replaces_upstreams_1_19_under_load_and_goes_back() -> Result<()> {
+    let installed = Installed { is_synced: true, ..Installed::upstreams(ControlPlane::Upstream, true) };
+    replace(installed, Change::VALUES_AND_BACK).await
 }

@@ -1,72 +1,27 @@
-//! The way of Argo CD: the chart is rendered without the cluster, applied on the server's side, and pruned.
+//! The chart's example for Argo CD, and what `check --pre --filename` says before each sync.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
-use cluster::control_plane::helm::{NAMESPACE as SYSTEM, RELEASE, acceptance_values, sidecar_values};
+use cluster::control_plane::helm::{acceptance_values, sidecar_values};
 use cluster::control_plane::installation::load_control_plane;
-use cluster::manifests::objects;
 use cluster::options::{ControlPlane, Up};
 use cluster::{Cluster, reset};
+use e2e::compat::argocd::{render, sync};
 use e2e::compat::bundle::Bundle;
-use e2e::compat::{control_plane_is_rolled_out, values_file};
+use e2e::compat::values_file;
 use e2e::trial::{App, Trial, with_namespace};
-use programs::command::{output, output_with_input};
 use programs::ours::chart_folder;
 use programs::progress::say;
 use programs::upstream::V1_18_3;
 use quickstart::applications::deploy_applications_as;
 use quickstart::test_blocks;
-use serde_json::{Value, json};
+use serde_json::json;
 use tempfile::NamedTempFile;
 
 use super::examples::example;
 use crate::plugin::compat_check::{item, json};
 use crate::upgrades::compat_upgrade::long_form;
-
-fn render(cluster: &Cluster, chart: &Path, values: &[PathBuf], set: &[&str]) -> Result<NamedTempFile> {
-    let (mut helm, file) = (cluster.helm(), NamedTempFile::new()?);
-    helm.args(["template", RELEASE]).arg(chart).args(["--include-crds", "--namespace", SYSTEM]);
-    helm.args(values.iter().map(|file| format!("--values={}", file.display())));
-    std::fs::write(&file, output(helm.args(set.iter().map(|value| format!("--set={value}"))))?)?;
-    Ok(file)
-}
-
-struct Application<'a> {
-    cluster: &'a Cluster,
-    applied: Vec<Value>,
-}
-
-impl<'a> Application<'a> {
-    fn new(cluster: &'a Cluster) -> Result<Self> {
-        cluster.kubectl(&["create", "namespace", SYSTEM]).map(|_| Self { cluster, applied: Vec::new() })
-    }
-
-    fn kubectl(&self, line: &str, objects: &[&Value]) -> Result<String> {
-        let list = json!({ "apiVersion": "v1", "kind": "List", "items": objects });
-        output_with_input(self.cluster.kubectl_command(line.split(' ')).arg("--filename=-"), &list.to_string())
-    }
-
-    fn sync(&mut self, manifests: &NamedTempFile) -> Result<()> {
-        let mut wanted = objects(manifests.path())?;
-        for object in wanted.iter_mut().filter(|object| object["metadata"]["namespace"].is_null()) {
-            object["metadata"]["namespace"] = SYSTEM.into();
-        }
-        let (crds, others): (Vec<_>, Vec<_>) = wanted.iter().partition(|it| it["kind"] == "CustomResourceDefinition");
-        let apply = "apply --server-side --force-conflicts --field-manager=argocd-controller";
-        self.kubectl(apply, &crds)?;
-        self.kubectl("wait --for=condition=Established", &crds)?;
-        self.kubectl(apply, &others)?;
-        let key = |it: &Value| json!([it["kind"], it["metadata"]["namespace"], it["metadata"]["name"]]);
-        for gone in self.applied.iter().filter(|old| wanted.iter().all(|new| key(new) != key(old))) {
-            if !self.kubectl("get --output=jsonpath={..annotations}", &[gone])?.contains("Prune=false") {
-                say(self.kubectl("delete", &[gone])?);
-            }
-        }
-        self.applied = wanted;
-        control_plane_is_rolled_out(self.cluster)
-    }
-}
 
 async fn is_judged(trial: &Trial, manifests: &NamedTempFile, id: &str, status: &str) -> Result<()> {
     let file = format!("--filename={}", manifests.path().display());
@@ -77,8 +32,9 @@ async fn is_judged(trial: &Trial, manifests: &NamedTempFile, id: &str, status: &
     Ok(())
 }
 
-fn sync_upstream(application: &mut Application<'_>) -> Result<()> {
-    let (cluster, chart) = (application.cluster, V1_18_3.chart()?);
+/// Returns the manifests.
+fn sync_upstream(cluster: &Cluster) -> Result<NamedTempFile> {
+    let chart = V1_18_3.chart()?;
     let global = json!({ "registry": "ghcr.io/dapr", "tag": V1_18_3.version, "ha": { "enabled": true } });
     let file = values_file(&json!({ "global": global, "dapr_sentry": { "trustDomain": "fuse.openova.io" } }))?;
     let (control_plane, values) = (ControlPlane::Upstream118, vec![file.path().to_owned()]);
@@ -86,13 +42,13 @@ fn sync_upstream(application: &mut Application<'_>) -> Result<()> {
     load_control_plane(&options, cluster)?;
     let values: Vec<_> = sidecar_values().into_iter().chain(options.values).collect();
     // Several replicas of upstream's sentry would each make a certificate authority.
-    application.sync(&render(cluster, &chart, &values, &["global.ha.replicaCount=1"])?)
+    let manifests = render(cluster, &chart, &values, &["global.ha.replicaCount=1"])?;
+    sync(cluster, &manifests, None).map(|()| manifests)
 }
 
 async fn sync_all(trial: &Trial) -> Result<()> {
     let cluster = &trial.cluster;
-    let mut application = Application::new(cluster)?;
-    sync_upstream(&mut application)?;
+    let mut synced = sync_upstream(cluster)?;
     deploy_applications_as(&trial.access, None, long_form).await?;
     let bundle = Bundle::read(&trial.access).await?;
 
@@ -104,20 +60,23 @@ async fn sync_all(trial: &Trial) -> Result<()> {
     let refusal = format!("{:#}", ours(&values, &[]).err().context("the example lets the trust domain change")?);
     ensure!(refusal.contains("the installed control plane has cluster.local"), "{refusal}");
 
-    let kept = "dapr.dapr_sentry.trustDomain=cluster.local";
+    let domain = "dapr.dapr_sentry.trustDomain=cluster.local";
+    is_judged(trial, &ours(&values, &[domain])?, "manifests-secret-reader", "failed").await?;
+    let kept: &str = &format!("{domain},dapr_rbac.secretReader.enabled=true");
     is_judged(trial, &ours(&values, &[kept, "global.actors.enabled=false"])?, "manifests-services", "warning").await?;
     let upgrade = [kept, "dapr_sentry.tls.external=true", "global.logAsJson=true"];
     for (set, row) in [(&[kept][..], "manifests"), (&upgrade, "manifests-ca")] {
         let manifests = ours(&values, set)?;
         is_judged(trial, &manifests, row, "ok").await?;
-        application.sync(&manifests)?;
+        sync(cluster, &manifests, Some(&synced))?;
+        synced = manifests;
         ensure!(Bundle::read(&trial.access).await?.ca() == bundle.ca(), "{set:?}: the CA has changed");
         ensure!(test_blocks(&trial.access).await?, "{set:?}: a building block fails in the pods from before");
     }
 
     reset::remove_dapr(cluster)?;
     let values: Vec<_> = sidecar_values().into_iter().chain([of_example.path().to_owned()]).collect();
-    Application::new(cluster)?.sync(&ours(&values, &[])?)?;
+    sync(cluster, &ours(&values, &[])?, None)?;
     trial.wait_for_injection().await?;
     trial.deploy(&App::new("new")).await.map(drop)
 }
