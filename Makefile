@@ -75,6 +75,9 @@ PROGRAMS ?=
 FORMER ?=
 DEBUG_PROGRAMS := $(or $(CARGO_TARGET_DIR),target)/debug
 
+# These run `go` without the harness, and use the same version as the harness.
+robustness upstream release publish: export GOTOOLCHAIN = $(shell sed -n 's/^const TOOLCHAIN.*"\(.*\)";/\1/p' e2e/programs/src/modules.rs)
+
 .PHONY: help
 help: ## List the targets
 	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  %-14s %s\n", $$1, $$2}'

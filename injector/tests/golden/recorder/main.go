@@ -6,7 +6,7 @@
 // /var/run/secrets/dapr.io/sentrytoken/token and
 // /var/run/secrets/kubernetes.io/serviceaccount/token must exist while this runs.
 //
-//	GOTOOLCHAIN=auto go run . ../cases.json ../upstream.json
+//	GOTOOLCHAIN=go1.27.3 go run . ../cases.json ../upstream.json
 package main
 
 import (
