@@ -57,6 +57,13 @@ async fn definition(cluster: &Cluster, yaml: &str) -> Definition {
     Definition { installed: all.get(text(&released["metadata"]["name"])).await, released }
 }
 
+/// Reads all CRDs. Also returns whether the API server has answered so quickly that a late dry run shows a fault.
+async fn definitions(cluster: &Cluster) -> (Vec<Definition>, bool) {
+    let time = cluster.time_left();
+    let definitions = join_all(CRDS.map(|yaml| definition(cluster, yaml))).await;
+    (definitions, time >= LEAST_WAIT && cluster.time_left() > time.mul_f32(1.0 - QUICK))
+}
+
 async fn dry_run(cluster: &Cluster, resource: &ApiResource, object: &Value) -> Seen<()> {
     match cluster.json_objects(resource, Some(&cluster.namespace)).dry_run(object).await {
         Err(Unseen::Absent) => {
@@ -195,11 +202,6 @@ async fn backlog_users(cluster: &Cluster) -> Seen<Vec<String>> {
 }
 
 async fn facts(cluster: &Cluster, kubernetes: String, survey: impl Future<Output = Arc<Survey>>) -> Facts {
-    let time = cluster.time_left();
-    let read_definitions = async {
-        let definitions = join_all(CRDS.map(|yaml| definition(cluster, yaml))).await;
-        (definitions, time >= LEAST_WAIT && cluster.time_left() > time.mul_f32(1.0 - QUICK))
-    };
     let (
         (definitions, is_quick),
         services,
@@ -216,7 +218,7 @@ async fn facts(cluster: &Cluster, kubernetes: String, survey: impl Future<Output
         (secret_readers, backlog_users),
         survey,
     ) = tokio::join!(
-        read_definitions,
+        definitions(cluster),
         control_plane::services(cluster),
         cluster.own_objects::<EndpointSlice>().list(Some),
         cluster.objects::<MutatingWebhookConfiguration>(None).get(Role::Injector.workload()),

@@ -14,11 +14,10 @@ use base64::engine::general_purpose::STANDARD;
 use futures::StreamExt;
 use futures::stream::BoxStream;
 use identity::{AnchorsRx, TrustAnchors, covers};
+use kube::Api;
 use kube::api::{DynamicObject, Patch, PatchParams};
-use kube::core::ApiResource;
 use kube::runtime::WatchStreamExt;
 use kube::runtime::watcher::{self, Event, watcher};
-use kube::{Api, Client};
 use runtime::health::Target;
 use runtime::{Backoff, BoxError, CancellationToken};
 use tokio::time::{Instant, sleep, timeout};
@@ -57,17 +56,16 @@ enum Cause {
 }
 
 impl CaBundle {
-    /// `kind` and `name` select the webhook configuration. The health target `ready` becomes ready after the first
+    /// `api` and `name` select the webhook configuration. The health target `ready` becomes ready after the first
     /// successful write.
     pub fn new(
-        client: Client,
-        kind: &ApiResource,
+        api: Api<DynamicObject>,
         name: &str,
         anchors: AnchorsRx,
         ready: Option<Target>,
         metrics: Metrics,
     ) -> Self {
-        Self { api: Api::all_with(client, kind), name: name.into(), anchors, ready, metrics, has_warned: false }
+        Self { api, name: name.into(), anchors, ready, metrics, has_warned: false }
     }
 
     pub async fn run(mut self, stop: CancellationToken) -> Result<(), BoxError> {

@@ -176,7 +176,8 @@ impl CaBundles<'_> {
         ready: Option<Target>,
     ) {
         let (anchors, metrics) = (self.workload.trust_anchors_rx(), self.metrics.clone());
-        let bundle = CaBundle::new(self.client.clone(), &ApiResource::erase::<K>(&()), name, anchors, ready, metrics);
+        let api = kube::Api::all_with(self.client.clone(), &ApiResource::erase::<K>(&()));
+        let bundle = CaBundle::new(api, name, anchors, ready, metrics);
         tasks.spawn(task, |stop| after_identity(self.workload.clone(), stop, |stop| bundle.run(stop)));
     }
 }

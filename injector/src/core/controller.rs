@@ -7,17 +7,9 @@
 use literals::names::is_subdomain;
 use serde_json::value::RawValue;
 
-use super::pod::Owner;
+use super::pod::{CONTROLLERS, Owner};
 
-/// Built-in kinds of controllers: API version, kind, and resource name in URLs.
-const KINDS: [(&str, &str, &str); 5] = [
-    ("apps/v1", "DaemonSet", "daemonsets"),
-    ("apps/v1", "ReplicaSet", "replicasets"),
-    ("apps/v1", "StatefulSet", "statefulsets"),
-    ("batch/v1", "Job", "jobs"),
-    ("v1", "ReplicationController", "replicationcontrollers"),
-];
-/// The kinds in `KINDS`, as text for messages.
+/// The kinds in `CONTROLLERS`, as text for messages.
 pub const KIND_NAMES: &str = "ReplicaSet, StatefulSet, DaemonSet, Job or ReplicationController";
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -39,7 +31,7 @@ impl Controller {
     pub fn of(namespace: &str, pod: &RawValue) -> Option<Self> {
         let owner = Owner::controller_of(pod)?;
         let is_its = |(api_version, kind, _): &&(_, _, _)| owner.api_version == *api_version && owner.kind == *kind;
-        let (api_version, kind, plural) = *KINDS.iter().find(is_its)?;
+        let (api_version, kind, plural) = *CONTROLLERS.iter().find(is_its)?;
         let can_exist = [namespace, &owner.name, &owner.uid].into_iter().all(is_subdomain);
         let Owner { name, uid, .. } = owner;
         can_exist.then(|| Self { api_version, kind, plural, namespace: namespace.to_owned(), name, uid })

@@ -46,7 +46,7 @@ fn start_for(kind: &ApiResource) -> Run {
     let (anchors, anchors_rx) = watch::channel(None);
     let health = Health::new();
     let ready = health.target("webhook-configuration");
-    let bundle = CaBundle::new(client, kind, WEBHOOK, anchors_rx, Some(ready), Metrics::default());
+    let bundle = CaBundle::new(kube::Api::all_with(client, kind), WEBHOOK, anchors_rx, Some(ready), Metrics::default());
     let mut tasks = JoinSet::new();
     tasks.spawn(async move { bundle.run(CancellationToken::new()).await.unwrap() });
     Run { server, plural: kind.plural.clone(), anchors, health, _tasks: tasks }

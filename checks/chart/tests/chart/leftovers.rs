@@ -57,7 +57,9 @@ fn values_that_conflict_with_the_leftovers_are_refused() {
     assert_refused(&left, &["--set=dapr_sentry.trustDomain=corp.example"], "has cluster.local");
     assert_refused(&left, &["--set=global.mtls.enabled=false"], "global.mtls.enabled is false");
     assert_refused(&left, &[&authority(&certificate(2049), "i")], "certPEM has the certificate");
-    left.values_mut().for_each(|it| it["metadata"]["annotations"]["meta.helm.sh/release-name"] = "former".into());
+    for object in left.values_mut() {
+        object["metadata"]["annotations"]["meta.helm.sh/release-name"] = "former".into();
+    }
     assert_refused(&left, &[], "belongs to release former");
 }
 

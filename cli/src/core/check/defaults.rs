@@ -2,8 +2,9 @@
 //! Role for Secrets, `/backlog`, and default variables for pods without a verified controller.
 
 use k8s_openapi::api::core::v1 as k8s;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use rules::sidecar::annotations::ENV;
-use rules::sidecar::pod::SIDECAR_NAME;
+use rules::sidecar::pod::{CONTROLLERS, SIDECAR_NAME};
 use serde_json::Value;
 
 use super::differences::Setup;
@@ -65,6 +66,11 @@ fn variable<'a>(pod: &'a k8s::Pod, container: &str, name: &str) -> Option<&'a st
     variables.find(|variable| variable.name == name).map(|variable| variable.value.as_deref().unwrap_or_default())
 }
 
+fn is_verifiable(owner: &OwnerReference) -> bool {
+    let is_built_in = CONTROLLERS.iter().any(|(version, kind, _)| owner.api_version == *version && owner.kind == *kind);
+    is_built_in && owner.controller == Some(true)
+}
+
 /// Warns of pods whose sidecar has a default `dapr.io/env`, although the injector cannot verify their controller.
 pub fn default_variables(setup: &Setup) -> Option<Verdict> {
     let defaults = |pod| variable(pod, Role::Injector.workload(), "DAPRCP_INJECTOR_ANNOTATION_DEFAULTS");
@@ -76,7 +82,7 @@ pub fn default_variables(setup: &Setup) -> Option<Verdict> {
         let mut owners = pod.metadata.owner_references.iter().flatten();
         first.is_some_and(|(name, _)| variable(pod, SIDECAR_NAME, name.trim()).is_some())
             && annotation(&pod.metadata, ENV.key).is_empty()
-            && !owners.any(|owner| owner.controller == Some(true) && VERIFIED.contains(&owner.kind.as_str()))
+            && !owners.any(is_verifiable)
     };
     let pods: Vec<_> = setup.pods.iter().filter(loses_them).filter_map(Pod::read).collect();
     let message = format!(
@@ -87,6 +93,3 @@ pub fn default_variables(setup: &Setup) -> Option<Verdict> {
     let fix = format!("annotate these pods themselves with {}", ENV.key);
     (!pods.is_empty()).then(|| Verdict::warning(message, fix, "docs/injector.md#defaults"))
 }
-
-/// The kinds of controllers that the injector verifies.
-const VERIFIED: [&str; 5] = ["DaemonSet", "Job", "ReplicaSet", "ReplicationController", "StatefulSet"];

@@ -212,6 +212,15 @@ impl Enabled {
     }
 }
 
+/// The built-in kinds of controllers, which the injector can verify: API version, kind, and resource name in URLs.
+pub const CONTROLLERS: [(&str, &str, &str); 5] = [
+    ("apps/v1", "DaemonSet", "daemonsets"),
+    ("apps/v1", "ReplicaSet", "replicasets"),
+    ("apps/v1", "StatefulSet", "statefulsets"),
+    ("batch/v1", "Job", "jobs"),
+    ("v1", "ReplicationController", "replicationcontrollers"),
+];
+
 impl Owner {
     /// The owner reference with `controller: true` in the JSON of a pod. Nothing else is parsed, because the pod is not
     /// validated yet.

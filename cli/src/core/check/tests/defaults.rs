@@ -74,7 +74,7 @@ fn what_cannot_be_read_is_said_only_before_an_upgrade() {
 #[test]
 fn pods_that_would_lose_default_variables_are_named() {
     let pod = |name: &str, namespace: &str, owner: &str, variable: &str| {
-        let owners = json!([{"kind": owner, "controller": true}]);
+        let owners = json!([{"apiVersion": "apps/v1", "kind": owner, "controller": true}]);
         let sidecar = json!({"name": "daprd", "env": [{"name": variable}]});
         let metadata = json!({"name": name, "namespace": namespace, "ownerReferences": owners});
         json!({"metadata": metadata, "spec": {"containers": [sidecar]}})
