@@ -15,7 +15,7 @@ Documentation: https://docs.dapr.io
 {{- include "dapr.secretReaderNotes" .V.dapr_rbac.secretReader }}
 {{- with .V.replacedDefaults }}
 
-These values are defaults of the chart whose values are reused, so the new defaults apply instead:
+The reused values have old defaults, in whose place the new defaults apply:
 {{ join "\n" . | indent 4 }}
 To keep one, upgrade with --reset-then-reuse-values, and --set it.
 {{- end }}
@@ -132,8 +132,8 @@ To keep the old sidecar, upgrade with --reset-then-reuse-values --set global.tag
 {{- $steps := include "dapr.upgradeSteps" . | fromJson }}
 {{- if and .Release.IsInstall $steps.crds }}
 
-> Warning: the cluster had CRDs that drop fields of this release, such as `requires` of a
-> WorkflowAccessPolicy. Apply your Dapr resources again.
+> Warning: the cluster had CRDs that drop fields of this release, which can widen a grant.
+> Apply your Dapr resources again, and run `kubectl dapr check`.
 {{- end }}
 {{- if and $steps (not (include "dapr.canRunHooks" .)) }}
 
@@ -143,15 +143,17 @@ To keep the old sidecar, upgrade with --reset-then-reuse-values --set global.tag
 {{- end -}}
 
 {{- define "dapr.secretReaderNotes" -}}
-{{- if and .isKept .isWithheld }}
+{{- if .wasExposed }}
 
 > Warning: the release's namespace gets no Role secret-reader any more, because apps could read the
 > key of the certificate authority with it. Replace the root, and retire the old one. For an app
 > that is now refused a Secret, `kubectl dapr apps` prints a narrower Role.
-{{- else if .isKept }}
+{{- end }}
+{{- if .isKept }}
 
 The installed Role secret-reader stays. With it, the ServiceAccount default reads all Secrets of the
-namespace default. If no app needs that, set dapr_rbac.secretReader.enabled=false.
+namespace default. If no app needs that, set dapr_rbac.secretReader.enabled=false. Otherwise set it
+to true, because a new installation would lack the Role.
 {{- end }}
 {{- end -}}
 

@@ -196,7 +196,7 @@ if the user had set them, and lists them in `replacedDefaults`. dict "v" values 
 {{- range initial $keys }}{{ $values = index $values . }}{{ $defaults = index $defaults . }}{{ end -}}
 {{- if deepEqual (index $values (last $keys)) $former -}}
 {{- $_ := set $values (last $keys) (index $defaults (last $keys)) -}}
-{{- $replaced = append $replaced (printf "%s=%v" $path $former) -}}
+{{- $replaced = append $replaced (printf "%s=%v is ignored" $path $former) -}}
 {{- end -}}
 {{- end -}}
 {{- end -}}
@@ -248,21 +248,29 @@ dict "root" . "v" values
 {{- end -}}
 
 {{/*
-Sets `enabled` to whether the Role for Secrets is rendered. `isKept` says that an upgrade has found it installed, and
-`isWithheld` that it would be in the namespace of the certificate authority. dict "release" .Release "reader" its values
+Sets `enabled` to whether the Role for Secrets is rendered, which it never is beside the certificate authority.
+`isKept` says that only an upgrade keeps it, `isWithheld` that the values ask for it in the release's namespace, and
+`wasExposed` that an upgrade has found it there. dict "release" .Release "reader" its values
 */}}
 {{- define "dapr.resolveSecretReader" -}}
 {{- $reader := .reader -}}
-{{- $namespace := toString (default .release.Namespace $reader.namespace) -}}
-{{- if kindIs "string" $reader.enabled -}}
-{{- if and .release.IsUpgrade (eq $namespace "default") -}}
-{{- $binding := lookup "rbac.authorization.k8s.io/v1" "RoleBinding" $namespace "dapr-secret-reader" -}}
-{{- $_ := set $reader "isKept" (eq (dig "metadata" "annotations" "meta.helm.sh/release-name" "" $binding) .release.Name) -}}
+{{- $own := .release.Namespace -}}
+{{- $namespace := toString (default $own $reader.namespace) -}}
+{{- $isUnset := kindIs "string" $reader.enabled -}}
+{{- $isAsked := ternary (ne $namespace "default") (eq (toString $reader.enabled) "true") $isUnset -}}
+{{- $isKept := and $isUnset (not $isAsked) (ne $namespace $own) (include "dapr.hasSecretReader" (list .release $namespace)) -}}
+{{- $_ := set $reader "isKept" (not (empty $isKept)) -}}
+{{- $_ := set $reader "isWithheld" (and $isAsked (eq $namespace $own)) -}}
+{{- $_ := set $reader "wasExposed" (include "dapr.hasSecretReader" (list .release $own)) -}}
+{{- $_ := set $reader "enabled" (or $reader.isKept (and $isAsked (ne $namespace $own))) -}}
 {{- end -}}
-{{- $_ := set $reader "enabled" (or $reader.isKept (ne $namespace "default")) -}}
+
+{{/* Takes a list of .Release and a namespace. Returns "true" if an upgrade finds the release's binding for Secrets there. */}}
+{{- define "dapr.hasSecretReader" -}}
+{{- if (first .).IsUpgrade -}}
+{{- $binding := lookup "rbac.authorization.k8s.io/v1" "RoleBinding" (last .) "dapr-secret-reader" -}}
+{{- if eq (dig "metadata" "annotations" "meta.helm.sh/release-name" "" $binding) (first .).Name }}true{{ end -}}
 {{- end -}}
-{{- $_ := set $reader "isWithheld" (and $reader.enabled (eq $namespace .release.Namespace)) -}}
-{{- $_ := set $reader "enabled" (and $reader.enabled (not $reader.isWithheld)) -}}
 {{- end -}}
 
 {{/*

@@ -22,7 +22,7 @@
 > Secrets of its releases. To avoid that, write the Secret dapr-trust-bundle yourself, and
 > set dapr_sentry.tls.external.
 {{- end }}
-{{- if and .V.dapr_rbac.secretReader.isWithheld (not .V.dapr_rbac.secretReader.isKept) }}
+{{- if .V.dapr_rbac.secretReader.isWithheld }}
 
 > Warning: the release's namespace gets no Role secret-reader, because apps could read the key of
 > the certificate authority with it. Give each app a narrower Role, and remove dapr_rbac.secretReader.

@@ -65,11 +65,13 @@ fn the_namespace_with_the_authority_never_has_the_role_for_secrets() {
         (Copy::of_the_chart(), &[ASKED, "--set=dapr_rbac.secretReader.namespace="]),
         (Copy::of_the_chart(), &["--set=dapr_rbac.secretReader.namespace=dapr-system"]),
         (Copy::of_the_chart(), &upgrade),
+        (Copy::of_the_chart(), &[&upgrade[..], &[ASKED]].concat()),
         (reusing(FORMER), &upgrade),
     ] {
         assert!(readers(&render_chart(&chart.folder(), flags)).is_empty(), "{flags:?}");
         let notes = notes_on("2027-01-01", &chart, flags);
         assert!(notes.contains("gets no Role secret-reader"), "{flags:?}: {notes}");
+        assert_eq!(notes.contains("Replace the root"), flags.contains(&"--is-upgrade"), "{flags:?}: {notes}");
     }
 }
 

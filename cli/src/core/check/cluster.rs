@@ -60,7 +60,7 @@ pub fn rights(prerequisites: &Prerequisites) -> Verdict {
         [] => Verdict::ok("you may create CRDs, roles, webhooks and workloads"),
         [GUARD] => Verdict::warning(
             format!("you may not create {GUARD}, which the guard needs"),
-            "ask for that right, or set dapr_sidecar_injector.guard=none, without --reuse-values",
+            "ask for that right, or set dapr_sidecar_injector.guard=none, with --reset-then-reuse-values in place of --reuse-values",
             "docs/injector.md#guard",
         ),
         denied => Verdict::failed(

@@ -115,7 +115,10 @@ pub fn before_upgrade(facts: &Facts) -> Verdict {
         [] if facts.lacks_control_plane() => Verdict::ok("the CRDs exist with all fields; install with --skip-crds"),
         [] => Verdict::ok("the CRDs have all fields of this release"),
         lacking => Verdict::warning(
-            format!("the CRDs lack {}; the chart's hook updates older ones", some(lacking)),
+            format!(
+                "the CRDs lack {}; the chart's hook updates them, unless they also have newer fields",
+                some(lacking)
+            ),
             format!("without hooks, or if Helm 4 reports conflicts: {APPLY}"),
             UPGRADE,
         ),

@@ -54,7 +54,7 @@ pub fn backlog(facts: &Facts) -> Option<Verdict> {
     let message =
         format!("this release closes /backlog by default, so the autoscalers {users} cannot start their apps");
     let (fix, link) = (
-        "set dapr_scheduler.serveBacklog=true, without --reuse-values",
+        "set dapr_scheduler.serveBacklog=true, with --reset-then-reuse-values in place of --reuse-values",
         "docs/scheduler.md#waking-an-app-for-its-jobs",
     );
     (!is_open).then(|| Verdict::warning(message, fix, link))

@@ -3,10 +3,9 @@
 
 use rules::{Severity, nearest, rule};
 
+use super::calls;
 use super::subject::{Running, Subject};
 use super::symptom::Symptom;
-use super::{calls, secrets};
-use crate::core::facts::log::Line;
 use crate::core::facts::resource::Resource;
 use crate::core::facts::role::Role;
 use crate::core::jobs::INTERNAL;
@@ -56,11 +55,6 @@ impl<'s, 'a> Target<'s, 'a> {
         counts.is_of_api && counts.status() == Some("401") && self.sidecar.daprd.api_token.is_some()
     }
 
-    /// Whether the secret store that the requests name reads Kubernetes' Secrets.
-    pub fn is_kubernetes_store(&self) -> bool {
-        self.component().map_or(self.symptom.peer.name == "kubernetes", |one| one.has_type("secretstores.kubernetes"))
-    }
-
     pub fn obstacle(&self) -> Option<Obstacle> {
         let (peer, counts) = (self.symptom.peer, self.symptom.counts);
         if self.lacks_token() {
@@ -82,10 +76,6 @@ impl<'s, 'a> Target<'s, 'a> {
             // such requests appear only in the metrics of its API.
             kind if kind.has_component() && counts.is_of_api || kind == Kind::OutputBinding => {
                 self.not_loaded().or_else(outage)
-            }
-            Kind::Secret if self.is_kubernetes_store() => {
-                let is_its = |line: &&Line| self.app.is_recent(line) && line.has(&format!(" store {}: ", peer.name));
-                secrets::refusal(self.sidecar.pod, self.sidecar.failures().filter(is_its))
             }
             _ => outage(),
         }

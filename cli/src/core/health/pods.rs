@@ -62,6 +62,8 @@ fn refusal(workload: &Workload, message: &str, since: Option<Timestamp>) -> Caus
          dapr.io/sidecar-cpu-limit, dapr.io/sidecar-memory-request and dapr.io/sidecar-memory-limit"
     } else if has("exceeded quota") {
         "raise the ResourceQuota, or ask for less; the sidecar counts too"
+    } else if has("the injector did not answer") {
+        "make the injector answer, which `kubectl dapr check` tests; the pods are then created by themselves"
     } else if has("failed calling webhook") {
         "make that webhook answer; `kubectl dapr check` tests the injector's"
     } else {

@@ -128,8 +128,7 @@ fn fails(what: &str, streak: &Streak<'_>) -> String {
 
 /// The fix to suggest when no definite cause was found, so that only the counters and the log lines are known. It sends
 /// the user to the app only if the app has answered.
-fn advice(target: &Target<'_, '_>, streak: &Streak<'_>) -> String {
-    let &Target { app, sidecar, symptom, .. } = target;
+fn advice(&Target { app, sidecar, symptom, .. }: &Target<'_, '_>, streak: &Streak<'_>) -> String {
     let status = streak.status().or(symptom.counts.status()).unwrap_or_default();
     let logs = app.logs(sidecar.pod, SIDECAR);
     let fix = match (symptom.peer.kind, status) {
@@ -157,11 +156,13 @@ fn advice(target: &Target<'_, '_>, streak: &Streak<'_>) -> String {
         (kind, _) if kind.has_component() && !kind.is_inbound() && streak.has_any(&UNREACHABLE) => START_SERVER,
         (Kind::Call, "403" | "PermissionDenied") => "allow the caller in the callee, or in its spec.accessControl",
         (Kind::Secret, "403" | "PermissionDenied") => "allow the secret in spec.secrets of the app's Configuration",
-        (Kind::Secret, _) if streak.0.is_empty() && target.is_kubernetes_store() => &secrets::advice(sidecar.pod),
+        (Kind::Secret, _) if secrets::is_kubernetes_store(app, &symptom.peer.name) => &secrets::advice(sidecar.pod),
         (Kind::Publish, "403" | "PermissionDenied") => {
             "allow the topic in the pub/sub's publishingScopes and allowedTopics"
         }
-        (Kind::Call | Kind::Actor, _) => "the error is in the answer that the caller gets; let the caller log it",
+        (Kind::Call | Kind::Actor | Kind::Secret, _) => {
+            "the error is in the answer that the caller gets; let the caller log it"
+        }
         (kind, _) if streak.0.is_empty() && !kind.is_inbound() => {
             &format!("the app gets the error as its answer; with dapr.io/log-level: debug, `{logs}` has it too")
         }

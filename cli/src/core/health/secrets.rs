@@ -5,11 +5,12 @@
 use literals::names::is_subdomain;
 
 use super::cause::Cause;
-use super::subject::Subject;
+use super::subject::{Running, Subject};
 use crate::core::backup::SECRET as CA;
 use crate::core::facts::log::Line;
 use crate::core::facts::pod::Pod;
 use crate::core::output::words::some;
+use crate::core::traffic::{Kind, Peer};
 
 /// The fix for a request that no command is printed for.
 const OWN_SECRETS: &str =
@@ -18,22 +19,47 @@ const OWN_SECRETS: &str =
 /// Stands for the name of a Secret in a command. No Secret can have it, so the unchanged command grants nothing.
 const UNKNOWN: &str = "SECRET";
 
-/// The causes for Components that were started without the value of a Secret. It is only a note in a ready pod, whose
-/// Component may have been corrected since.
 pub fn causes(app: &Subject<'_>) -> Vec<Cause> {
-    let of_pod = |pod: &&Pod| {
-        let (why, fix) = refusal(pod, app.answers(pod)?.log.as_ref().ok()?.with(&["Error getting secret: "]))?;
-        let (message, fix) = (format!("{why}, so a Component lacks a value"), format!("{fix}; then restart the pod"));
-        Some(Cause::fault("SecretForbidden", message, fix).only_if(!pod.is_ready).of(pod))
-    };
-    app.pods.iter().filter_map(of_pod).collect()
+    let of_components = app.pods.iter().filter_map(|pod| missing_value(app, pod));
+    of_components.chain(app.serving().filter_map(|sidecar| earlier_failure(app, sidecar))).collect()
+}
+
+/// Whether the app's secret store with this name reads Kubernetes' Secrets.
+pub fn is_kubernetes_store(app: &Subject<'_>, name: &str) -> bool {
+    let component = app.components().find(|component| component.name == name);
+    component.map_or(name == "kubernetes", |component| component.has_type("secretstores.kubernetes"))
+}
+
+/// The cause for a Component that was started without the value of a Secret. It is only a note in a ready pod, whose
+/// Component may have been corrected since.
+fn missing_value(app: &Subject<'_>, pod: &Pod) -> Option<Cause> {
+    let (why, fix) = refusal(pod, app.answers(pod)?.log.as_ref().ok()?.with(&["Error getting secret: "]))?;
+    let (message, fix) = (format!("{why}, so a Component lacks a value"), format!("{fix}; then restart the pod"));
+    Some(Cause::fault("SecretForbidden", message, fix).only_if(!pod.is_ready).of(pod))
+}
+
+/// A note about failed requests for Secrets that the app has stopped sending. Many apps ask only at their start. A store
+/// that has never answered is left to the rule for all requests.
+fn earlier_failure(app: &Subject<'_>, sidecar: Running<'_>) -> Option<Cause> {
+    let is_idle = |peer: &Peer| sidecar.recent().all(|(other, counts)| other != peer || counts.requests == 0.0);
+    let (store, counts) = sidecar.reading()?.total.iter().find(|(peer, counts)| {
+        peer.kind == Kind::Secret
+            && counts.errors > 0.0
+            && counts.successes > 0.0
+            && is_kubernetes_store(app, &peer.name)
+            && is_idle(peer)
+    })?;
+    let (name, failed, all) = (&store.name, counts.errors, counts.requests);
+    let message =
+        format!("requests to the secret store {name} have failed ({failed} of {all} since the sidecar started)");
+    Some(Cause::note("SecretForbidden", message, advice(sidecar.pod)).of(sidecar.pod))
 }
 
 /// What Kubernetes has refused to the pod according to `lines`, and the fix. `None` if no line has such a refusal.
 ///
-/// The app chooses the names in these lines. So a command has only valid names of Secrets from them, and takes the
+/// The author of a Component chooses the names in these lines. So a command has only valid names of Secrets from them, and takes the
 /// namespace and the ServiceAccount from the pod.
-pub fn refusal<'a>(pod: &Pod, lines: impl Iterator<Item = &'a Line>) -> Option<(String, String)> {
+fn refusal<'a>(pod: &Pod, lines: impl Iterator<Item = &'a Line>) -> Option<(String, String)> {
     let Pod { namespace, account, .. } = pod;
     let user = format!(" is forbidden: User \"system:serviceaccount:{namespace}:{account}\" cannot ");
     let request = format!("get resource \"secrets\" in API group \"\" in the namespace \"{namespace}\"");
@@ -52,12 +78,12 @@ pub fn refusal<'a>(pod: &Pod, lines: impl Iterator<Item = &'a Line>) -> Option<(
     Some((format!("Kubernetes refuses {what} to the ServiceAccount {account}"), fix))
 }
 
-/// The advice if requests to a store of Kubernetes' Secrets fail, and the log does not say why. daprd logs the error,
-/// and with it the Secret's name, only at `debug`.
+/// The advice if requests to a store of Kubernetes' Secrets fail. daprd gives the error, and with it the Secret's
+/// name, only to the app.
 pub fn advice(pod: &Pod) -> String {
     format!(
         "if the Secret exists, the ServiceAccount {} lacks a Role for it: run {} with its name in place of {UNKNOWN}; \
-         with dapr.io/log-level: debug the log has that name",
+         the error that the app gets has that name",
         pod.account,
         commands(pod, &[UNKNOWN])
     )

@@ -37,7 +37,7 @@ impl Shop {
     }
 
     /// A line each ten seconds until now, with another number for `ID`.
-    pub(super) fn repeats(self, seconds: i64, line: &str) -> Self {
+    fn repeats(self, seconds: i64, line: &str) -> Self {
         let lines =
             (0..=seconds / 10).rev().map(|at| format!("{} {}\n", ago(10 * at), line.replace("ID", &at.to_string())));
         self.with(|shop| shop.answers().log = Ok(Log::read(&lines.collect::<String>(), None)))

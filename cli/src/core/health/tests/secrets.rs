@@ -20,15 +20,13 @@ fn till(home: &str) -> Shop {
     })
 }
 
-/// The words about an app that keeps asking the store `kubernetes`, and whose sidecar logs this error at `debug`.
+/// The words about an app whose sidecar has logged this error for a reference of a Component.
 fn asking(home: &str, error: &str) -> String {
-    let message = format!("failed getting secret with key db from secret store kubernetes: {error}");
-    let line = format!("time=\"t\" level=debug msg={}", json!(message));
-    till(home).counts(2, &[FAILS], &[]).repeats(20, &line).is(Health::Degraded, "ComponentFails")
+    till(home).logs(5, &[&format!("Error getting secret: {error}")]).is(Health::Healthy, "(SecretForbidden)")
 }
 
 #[test]
-fn a_refused_request_gets_the_commands_for_that_secret_and_the_account_of_the_pod() {
+fn a_refused_reference_gets_the_commands_for_that_secret_and_the_account_of_the_pod() {
     let words = asking("dapr-system", &refusal("db", "shop"));
     for part in [
         "Kubernetes refuses the Secret db to the ServiceAccount till",
@@ -49,14 +47,21 @@ fn the_refusal_comes_before_the_failure_of_the_component_that_lacks_the_value() 
 }
 
 #[test]
-fn without_a_log_line_the_role_is_still_for_one_secret() {
-    let words = till("dapr-system").counts(2, &[FAILS], &[]).is(Health::Healthy, "(ComponentFails)");
-    assert!(words.contains("--namespace shop --verb get --resource secrets --resource-name SECRET`"), "{words}");
-    assert!(asking("shop", &refusal("db", "shop")).contains("--resource-name db`"));
+fn failed_requests_get_a_role_for_one_secret_even_if_the_app_has_stopped_asking() {
+    let (shop, works) = (|| till("dapr-system"), &FAILS.replace("false", "true"));
+    for words in [
+        shop().counts(2, &[FAILS], &[]).is(Health::Healthy, "(ComponentFails)"),
+        shop().counts(2, &[], &[FAILS]).is(Health::Healthy, "(ComponentFails)"),
+        shop().counts(2, &[], &[FAILS, works]).is(Health::Healthy, "(SecretForbidden)"),
+    ] {
+        assert!(words.contains("--namespace shop --verb get --resource secrets --resource-name SECRET`"), "{words}");
+    }
+    shop().counts(2, &[works], &[FAILS]).is(Health::Healthy, "");
 }
 
 #[test]
 fn no_command_grants_the_ca_another_namespace_or_a_name_that_no_secret_can_have() {
+    assert!(asking("shop", &refusal("db", "shop")).contains("--resource-name db`"));
     let list = refusal("db", "shop").replace("\"db\" ", "").replace("cannot get", "cannot list");
     for (home, error) in [
         ("dapr-system", refusal("dapr-trust-bundle", "shop")),
