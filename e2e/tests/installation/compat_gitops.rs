@@ -66,17 +66,18 @@ fn take_over_crds(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// As docs/install.md says, Helm 4 needs a flag to replace the CRDs that upstream's chart has left.
+/// As docs/install.md says, Helm 4 needs a flag to leave the CRDs of upstream's chart to the hook.
 fn helm_4_installs_over_left_crds(cluster: &Cluster) -> Result<()> {
     output(cluster.helm().args(["uninstall", RELEASE, "--namespace", NAMESPACE]))?;
     cluster.kubectl(&["apply", "--filename", &programs::upstream::V1_19.crds()?.to_string_lossy()])?;
     let install = |flags: &[&str]| {
         let mut install = cluster.helm_4()?;
-        output(install.args(["install", RELEASE]).arg(chart_folder()).args(["--namespace", NAMESPACE]).args(flags))
+        install.args(["install", RELEASE]).arg(chart_folder()).args(["--namespace", NAMESPACE]).args(flags);
+        output(install.args(acceptance_values().iter().map(|file| format!("--values={}", file.display()))))
     };
     let refusal = install(&[]).err().map(|error| format!("{error:#}")).unwrap_or_default();
     ensure!(refusal.contains("conflict"), "the manual names a flag that is not needed: {refusal}");
-    install(&["--force-conflicts"])?;
+    install(&["--skip-crds"])?;
     let columns = "--output=jsonpath={.spec.versions[*].additionalPrinterColumns[*].name}";
     let columns = cluster.kubectl(&["get", "crd", "components.dapr.io", columns])?;
     ensure!(columns.contains("Valid"), "the CRD is still upstream's, with the columns {columns:?}");
