@@ -23,7 +23,9 @@ pub fn render(cluster: &Cluster, chart: &Path, values: &[PathBuf], set: &[&str])
     let (mut helm, file) = (cluster.helm(), NamedTempFile::new()?);
     helm.args(["template", RELEASE]).arg(chart).args(["--include-crds", "--namespace", NAMESPACE]);
     helm.args(values.iter().map(|file| format!("--values={}", file.display())));
-    std::fs::write(&file, output(helm.args(set.iter().map(|value| format!("--set={value}"))))?)?;
+    let rendered = output(helm.args(set.iter().map(|value| format!("--set={value}"))))?;
+    // Upstream's chart has this octal number of YAML 1.1, which Argo CD reads. The parser here knows only YAML 1.2.
+    std::fs::write(&file, rendered.replace("defaultMode: 0440", "defaultMode: 288"))?;
     Ok(file)
 }
 
