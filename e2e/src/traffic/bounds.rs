@@ -114,10 +114,11 @@ promises! {
         REFUSED_IN_EXCHANGE = 40_000 + 70_000,
             "An application schedules jobs while upstream's scheduler leaves or returns.",
             "Some of its new jobs fail for";
-        /// Outside of this code: DNS names the deleted pods for 30 s, and a sidecar waits 20 s at one.
+        /// Outside of this code: DNS names the deleted pods for 30 s, and a sidecar waits 20 s at each that it tries.
+        /// The samples give a call up after 30 s.
         WITHOUT_HOOKS = 30_000 + 20_000 + 10_000,
             "You replace upstream's placement, or go back to it, without hooks, as Argo CD does.",
-            "Calls of actors wait";
+            "Calls of actors wait or time out for";
         CONVERSION = 2_000, "You replace upstream's operator, or go back to it.", "Subscriptions may be unreadable for";
         /// Outside of this code: upstream's placement elects a leader 2 to 4 s after its start. It then adds hosts one
         /// by one, so daprd cancels the calls that have piled up after 2 s, and repeats them a second later.
@@ -277,7 +278,7 @@ impl Fault {
                 Bounds { actors, forgets_new_jobs: true, ..exchanged }
             }
             Self::WithoutHooks { goes_back } => {
-                Bounds { actors: WITHOUT_HOOKS, forgets_new_jobs: goes_back, ..exchanged }
+                Bounds { actors: WITHOUT_HOOKS, actors_fail: WITHOUT_HOOKS, forgets_new_jobs: goes_back, ..exchanged }
             }
         }
     }
