@@ -138,7 +138,8 @@ async fn webhooks_are_blocked(trial: &Trial) -> Result<()> {
         select(cluster, "dapr-sidecar-injector", Some("yes"))?;
         compat::restart(cluster, compat::INJECTOR)?;
         shows(trial, "injector-webhook", "failed", "the way to it is blocked").await?;
-        trial.apply(App::new("bare").deployment()).await
+        // The guard would refuse the pod without this mark.
+        trial.apply(App::new("bare").annotated("sidecar-injector.dapr.io/skipped", "").deployment()).await
     };
     let mend = async || {
         select(cluster, "dapr-sidecar-injector", None)?;
