@@ -18,7 +18,7 @@ pub const FIRST: &str = "f76a02a5";
 pub const SECOND: &str = "15f06633";
 /// The first release with external issuers. Its store has format 2.
 pub const THIRD: &str = "e7fe1923";
-/// The latest release.
+/// The commit of the latest release, from which users upgrade.
 pub const LATEST: &str = "d72941c6";
 
 /// Returns a folder with the five programs and the folder `chart`.

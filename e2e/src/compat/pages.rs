@@ -17,7 +17,7 @@ pub const INSTALL: &str = "docs/install.md";
 pub const SECURITY: &str = "docs/security.md";
 /// Sentry's tests run its commands with OpenBao.
 pub const EXTERNAL_ISSUER: &str = "docs/external-issuer.md";
-/// Its commands install the control plane with the values for production.
+/// The page whose commands install the control plane with the values for production.
 pub const PRODUCTION: &str = "docs/production.md";
 /// Pages for an installed control plane, in the order in which their commands are run.
 pub const INSTALLED: &[&str] = WITH_COMMANDS.split_at(4).1;

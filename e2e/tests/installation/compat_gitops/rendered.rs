@@ -32,7 +32,7 @@ async fn is_judged(trial: &Trial, manifests: &NamedTempFile, id: &str, status: &
     Ok(())
 }
 
-/// Returns the manifests.
+/// Applies upstream's chart as Argo CD would, and returns the file with its manifests.
 fn sync_upstream(cluster: &Cluster) -> Result<NamedTempFile> {
     let chart = V1_18_3.chart()?;
     let global = json!({ "registry": "ghcr.io/dapr", "tag": V1_18_3.version, "ha": { "enabled": true } });

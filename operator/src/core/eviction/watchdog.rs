@@ -11,6 +11,7 @@ use std::time::Duration;
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
+use rules::sidecar::pod::CONTROLLERS;
 
 use super::controller::controller_of;
 use super::label_selector;
@@ -26,15 +27,6 @@ pub const CANDIDATES: &str = "!dapr.io/sidecar-injected,!dapr.io/watchdog-patche
 pub const INJECTOR: &str = "app=dapr-sidecar-injector";
 /// Name of the injector's MutatingWebhookConfiguration.
 pub const WEBHOOK: &str = "dapr-sidecar-injector";
-
-/// API group and kind of the controllers that the injector serves in every cluster.
-const CONTROLLERS: [(&str, &str); 5] = [
-    ("", "ReplicationController"),
-    ("apps", "DaemonSet"),
-    ("apps", "ReplicaSet"),
-    ("apps", "StatefulSet"),
-    ("batch", "Job"),
-];
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Verdict {
@@ -79,8 +71,7 @@ pub fn judge(pod: &Pod, labelling: Labelling) -> Verdict {
     if pod.metadata.deletion_timestamp.is_some() || is_over {
         return Verdict::Leave;
     }
-    let group = owner.api_version.split_once('/').map_or("", |(group, _)| group);
-    if !CONTROLLERS.contains(&(group, owner.kind.as_str())) {
+    if !CONTROLLERS.iter().any(|(version, kind, _)| *version == owner.api_version && *kind == owner.kind) {
         let why = format!("the injector may not be allowed to add sidecars to pods of a {}", owner.kind);
         return Verdict::Futile { why };
     }
