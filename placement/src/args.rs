@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use actor_placement::core::{Limits, STREAMS_GONE_AFTER, Settings};
+use actor_placement::core::{DEFAULT_LEASE, Limits, STREAMS_GONE_AFTER, Settings};
 use actor_placement::hub::HubOptions;
 use clap::Parser;
 use identity::workload::{Host, WorkloadOptions};
@@ -67,8 +67,11 @@ pub struct Args {
     #[arg(long, value_name = "DURATION", default_value = "30s")]
     pub disseminate_hold: GoDuration,
     /// Make sidecars from 1.18 on stop their actors when they hear nothing from their replica for 30 s. Needs mTLS.
-    #[arg(long)]
+    #[arg(long, default_value_t = true)]
     pub actor_lease: bool,
+    /// The longest --actors-disseminate-timeout of any sidecar, which is the duration of its lease; at least 30s.
+    #[arg(long, value_name = "DURATION", default_value = "30s")]
+    pub max_lease_duration: GoDuration,
     /// Deprecated, no effect.
     #[arg(long, hide = true)]
     pub max_api_level: Option<i32>,
@@ -116,6 +119,8 @@ pub enum ConfigError {
     Keepalive { flag: &'static str, value: GoDuration },
     #[error("invalid value for {flag}: {value} is negative")]
     Negative { flag: &'static str, value: GoDuration },
+    #[error("invalid value for max-lease-duration: value should be at least 30s, daprd's default, got {value}")]
+    Lease { value: GoDuration },
     #[error("invalid value for replicationFactor: value should be above 0, got {value}")]
     ReplicationFactor { value: i64 },
     #[error(transparent)]
@@ -188,9 +193,19 @@ impl Args {
         // time counts only from then.
         let hold = positive("disseminate-hold", self.disseminate_hold)? + STREAMS_GONE_AFTER;
         let drain_limit = positive("disseminate-drain-limit", self.disseminate_drain_limit)?;
+        let lease = self.max_lease_duration.to_std().filter(|lease| *lease >= DEFAULT_LEASE);
+        let leased_hold = Settings::hold_after(lease.ok_or(ConfigError::Lease { value: self.max_lease_duration })?);
         let leases = self.actor_lease;
         Ok(HubOptions {
-            settings: Settings { limits, coalesce_window, hold, drain_limit, leases, ..Settings::default() },
+            settings: Settings {
+                limits,
+                coalesce_window,
+                hold,
+                drain_limit,
+                leases,
+                leased_hold,
+                ..Settings::default()
+            },
             replication_factor: self.replication_factor,
             replicas: members(&self.initial_cluster).len(),
         })

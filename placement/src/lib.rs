@@ -76,8 +76,8 @@ pub async fn run(config: Config) -> Result<(), BoxError> {
     Ok(outcome?)
 }
 
-/// First step of the shutdown: transfers leadership before any stream ends, and tells the other Raft members that this
-/// one stops. In Kubernetes it first waits for kube-proxy and DNS caches to catch up.
+/// First step of the shutdown: transfers leadership, ends the streams, and tells the other Raft members that this one
+/// stops. In Kubernetes it first waits for kube-proxy and DNS caches to catch up.
 async fn transfer_leadership(
     actors: actor_placement::Placement,
     replica: Replica,
@@ -88,6 +88,7 @@ async fn transfer_leadership(
     }
     actors.leave().await;
     replica.transfer_leadership().await;
+    actors.hub.end_streams().await;
     replica.node().leave().await;
 }
 

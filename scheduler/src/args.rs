@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use actor_placement::core::{Limits, STREAMS_GONE_AFTER, Settings};
+use actor_placement::core::{DEFAULT_LEASE, Limits, STREAMS_GONE_AFTER, Settings};
 use clap::Parser;
 use identity::workload::{Host, WorkloadOptions};
 use identity::{ControlPlaneService, Namespace, SpiffeId};
@@ -175,8 +175,11 @@ pub struct PlacementArgs {
     #[arg(long, value_name = "DURATION", default_value = "60s")]
     pub placement_disseminate_drain_limit: GoDuration,
     /// On --placement-port, make sidecars from 1.18 on stop their actors when they hear nothing for 30 s. Needs mTLS.
-    #[arg(long)]
+    #[arg(long, default_value_t = true)]
     pub placement_actor_lease: bool,
+    /// The longest --actors-disseminate-timeout of any sidecar, which is the duration of its lease; at least 30s.
+    #[arg(long, value_name = "DURATION", default_value = "30s")]
+    pub placement_max_lease_duration: GoDuration,
     /// TCP port on which the protocol of the placement service is served too, for sidecars before 1.19.
     #[arg(long, value_name = "PORT")]
     pub placement_port: Option<u16>,
@@ -222,7 +225,7 @@ pub enum ConfigError {
     Quota { of: &'static str, text: String },
     #[error("invalid value for --max-job-size: {0:?} is not a quantity from 4Mi to 1Gi")]
     JobSize(String),
-    #[error("invalid value for --placement-disseminate-{flag}: {value} is not {allowed}")]
+    #[error("invalid value for --placement-{flag}: {value} is not {allowed}")]
     Duration { flag: &'static str, value: GoDuration, allowed: &'static str },
     /// An entry of `--etcd-initial-cluster` is malformed.
     #[error("incorrect format for initialPeerList: {0}. Should contain <id>=http://<ip>:<peer-port>")]
@@ -282,12 +285,15 @@ impl PlacementArgs {
             value.to_std().filter(|time| *time >= least).ok_or(ConfigError::Duration { flag, value, allowed })
         };
         let (positive, any) = ((Duration::from_nanos(1), "above zero"), (Duration::ZERO, "zero or more"));
+        let timeout = at_least("disseminate-timeout", self.placement_disseminate_timeout, positive)?;
+        let lease = at_least("max-lease-duration", self.placement_max_lease_duration, (DEFAULT_LEASE, "30s or more"))?;
         let settings = Settings {
-            limits: Limits::with_disseminate(at_least("timeout", self.placement_disseminate_timeout, positive)?),
-            coalesce_window: at_least("coalesce-window", self.placement_disseminate_coalesce_window, any)?,
-            hold: at_least("hold", self.placement_disseminate_hold, any)? + STREAMS_GONE_AFTER,
-            drain_limit: at_least("drain-limit", self.placement_disseminate_drain_limit, any)?,
+            limits: Limits::with_disseminate(timeout),
+            coalesce_window: at_least("disseminate-coalesce-window", self.placement_disseminate_coalesce_window, any)?,
+            hold: at_least("disseminate-hold", self.placement_disseminate_hold, any)? + STREAMS_GONE_AFTER,
+            drain_limit: at_least("disseminate-drain-limit", self.placement_disseminate_drain_limit, any)?,
             leases: self.placement_actor_lease,
+            leased_hold: Settings::hold_after(lease),
             ..Settings::default()
         };
         let address = self.placement_leader_address.as_deref().map(Into::into);

@@ -20,6 +20,7 @@
 //! | `gate` | which protocols may be served | every replica |
 //! | [`messages`] | messages between followers and the leader | every replica |
 //! | `suspension` | the detection of a suspended process | every replica |
+//! | `shutdown` | the stages of an orderly shutdown | every replica |
 //! | `context` | options and handles that the other modules share | every replica |
 //! | `uplink` | the link to the leader | followers |
 //! | `forwarder` | the forwarding of messages to the leader, and of its orders to sidecars | followers |
@@ -37,6 +38,7 @@ mod input;
 mod local_streams;
 pub mod messages;
 mod namespaces;
+mod shutdown;
 mod suspension;
 #[cfg(test)]
 mod tests;
@@ -60,6 +62,7 @@ use self::inbox::Inbox;
 pub use self::inbox::{HubHandle, NamespaceHandle};
 pub use self::input::{Input, NamespaceSummary};
 use self::local_streams::LocalStreams;
+use self::shutdown::Stage;
 use self::suspension::SuspensionWatch;
 pub use self::uplink::Uplink;
 use crate::consensus::Leadership;
@@ -77,8 +80,7 @@ pub struct Hub {
     gate: watch::Receiver<Gate>,
     inbox: Inbox,
     suspensions: SuspensionWatch,
-    /// Whether the process is shutting down. It then accepts no new streams, and a leader transfers its leadership.
-    leaving: bool,
+    stage: Stage,
     local: LocalStreams,
     /// The leader's state. `None` while this replica does not lead.
     coordinator: Option<Coordinator>,
@@ -96,7 +98,7 @@ impl Hub {
             gate,
             inbox,
             suspensions: SuspensionWatch::default(),
-            leaving: false,
+            stage: Stage::Serving,
             local: LocalStreams::new(context.clone(), accepts),
             coordinator: None,
             forwarder: Forwarder::new(context.clone()),
@@ -133,10 +135,11 @@ impl Hub {
                 }
                 Some(input) = self.inbox.next(self.forwarder.room()) => self.take(input),
             }
+            self.continue_shutdown();
         }
         self.step_down();
         self.forwarder.close();
-        self.local.end_all(&Ending::Stopped);
+        self.local.end_open(&Ending::Stopped);
         self.context.metrics.set_leader(false);
         Ok(())
     }
@@ -164,7 +167,7 @@ impl Hub {
     /// Also `None` while leadership is being transferred. Raft commits no more tables then, so a sidecar that got a
     /// LOCK would stay blocked until the next leader sends a table. And that leader may already be active.
     fn leading(&mut self) -> Option<(&mut Coordinator, &mut LocalStreams)> {
-        let coordinator = if self.leaving { None } else { self.coordinator.as_mut() };
+        let coordinator = if self.stage.is_leaving() { None } else { self.coordinator.as_mut() };
         Some((coordinator?, &mut self.local))
     }
 
@@ -318,12 +321,30 @@ impl Hub {
                     drop(reply.send(coordinator.absences(request)));
                 }
             }
-            Input::Leave => self.leaving = true,
+            Input::Enter(stage) => self.stage = stage,
+        }
+    }
+
+    /// Does the work of the current stage of a shutdown. Called after each input, so that no stream closes unnoticed between the end
+    /// of that work and the next stage.
+    fn continue_shutdown(&mut self) {
+        let has_successor = self.context.options.replicas > 1;
+        let is_busy = match self.stage {
+            Stage::Serving | Stage::Leaving => return,
+            Stage::Committing { .. } => self.coordinator.as_ref().is_some_and(Coordinator::has_departures),
+            Stage::Reporting { .. } => {
+                self.read_inbox();
+                self.local.end_open(&Ending::Stopped);
+                self.local.has_unreported_ends()
+            }
+        };
+        if !(is_busy && has_successor) {
+            self.stage = Stage::Leaving;
         }
     }
 
     fn open(&mut self, namespace: &Arc<str>, mut state: StreamState, outbox: Outbox) {
-        if self.leaving {
+        if self.stage.is_leaving() {
             return outbox.end(&Ending::ShuttingDown);
         }
         let gate = *self.gate.borrow();
@@ -345,7 +366,7 @@ impl Hub {
         let Some(coordinator) = &mut self.coordinator else { return self.forwarder.received(stream, &message) };
         let Some(namespace) = self.local.namespace(stream).cloned() else { return };
         let event = Event::Received { stream, message };
-        if self.leaving {
+        if self.stage.is_leaving() {
             coordinator.step_while_leaving(&mut self.local, &namespace, event);
         } else {
             coordinator.step(&mut self.local, &namespace, event);

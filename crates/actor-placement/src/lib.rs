@@ -52,7 +52,7 @@ use runtime::TaskSet;
 
 use crate::consensus::{Consensus, node_id};
 use crate::grpc::{PlacementService, ServiceOptions};
-use crate::hub::{Hub, HubHandle, HubOptions, HubParts, Input};
+use crate::hub::{Hub, HubHandle, HubOptions, HubParts};
 use crate::link::{Links, LinksTask, UplinkTask};
 
 /// Handle to actor placement on one replica. Clones share the same hub, which is the task that owns all streams.
@@ -104,6 +104,6 @@ impl Placement {
     /// Begins the shutdown: refuses new streams and starts no more rounds. Call it before transferring Raft leadership.
     pub async fn leave(&self) {
         self.service.leave();
-        self.hub.send(Input::Leave).await;
+        self.hub.leave().await;
     }
 }

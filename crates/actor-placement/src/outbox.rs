@@ -11,7 +11,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use http::HeaderMap;
 use hyper::body::Frame;
 use parking_lot::Mutex;
@@ -68,8 +68,20 @@ impl Outbox {
         self.send_all([frame])
     }
 
-    /// Queues all of the frames or none.
-    pub fn send_all(&self, frames: impl IntoIterator<Item = Bytes>) -> Result<(), NotQueued> {
+    /// Queues the frames so that a sidecar which has read the first one has the others too, even if this replica goes
+    /// silent at any byte. The others must be small.
+    ///
+    /// They share one chunk with the last byte of the first. A chunk becomes one DATA frame of HTTP/2, which Go's
+    /// client passes on only when it is whole. Only a flow-control window that ends within these few bytes divides it.
+    pub fn send_together(&self, mut frames: impl Iterator<Item = Bytes>) -> Result<(), NotQueued> {
+        let mut first = frames.next().unwrap_or_default();
+        let mut last = BytesMut::from(&first.split_off(first.len().saturating_sub(1))[..]);
+        last.extend(frames);
+        self.send_all([first, last.freeze()])
+    }
+
+    /// Queues all of the chunks or none.
+    fn send_all(&self, frames: impl IntoIterator<Item = Bytes>) -> Result<(), NotQueued> {
         let mut queue = self.queue.lock();
         if queue.is_over || queue.orders.len() >= ORDERS {
             return Err(NotQueued);
@@ -186,6 +198,17 @@ mod tests {
         assert_eq!(sent(&mut body), Some(Ok(order(2))));
         assert_eq!(sent(&mut body), Some(Err(r#""2" Some("EOF")"#.into())));
         assert!(body.frame().now_or_never().unwrap().is_none());
+    }
+
+    #[test]
+    fn a_table_of_any_size_ends_in_the_same_small_chunk_as_the_orders_after_it() {
+        for size in [2, 16 << 10, PIECE, PIECE + 1, 3 * PIECE] {
+            let (outbox, mut body, _) = Outbox::new(Protocol::Ring);
+            outbox.send_together([vec![7; size].into(), order(1), order(2)].into_iter()).unwrap();
+            let chunks: Vec<_> = std::iter::from_fn(|| sent(&mut body)?.ok()).collect();
+            assert_eq!(chunks.concat(), [vec![7; size], vec![1, 2]].concat());
+            assert_eq!(chunks.last().unwrap()[..], [7, 1, 2], "{size}");
+        }
     }
 
     #[test]

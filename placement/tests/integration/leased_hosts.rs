@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use actor_placement::core::{Dissemination, Event, Host, Moment, Settings, SidecarVersion};
+use actor_placement::core::{Dissemination, Event, Host, Message, Moment, Operation, Settings, SidecarVersion};
 
 use crate::support::namespace::{Namespace, host, id};
 
@@ -65,4 +65,46 @@ fn the_log_learns_when_a_host_gains_or_loses_its_lease() {
         namespace.settle(&[seq, 9]);
         assert_eq!(namespace.ledger.hosts.values().map(|entry| entry.leased).collect::<Vec<_>>(), [leased, false]);
     }
+}
+
+fn types_of(namespace: &Namespace, seq: u64) -> Vec<String> {
+    let entry = namespace.machine.table().hosts.get(&host(seq, &[], 20).name);
+    entry.iter().flat_map(|entry| &entry.entities).map(ToString::to_string).collect()
+}
+
+#[test]
+fn a_held_host_delays_only_its_own_actor_types_also_under_the_next_leader() {
+    for has_new_leader in [false, true] {
+        let mut namespace = with_two_hosts(true);
+        namespace.step(Event::Lost { replica: 2 });
+        if has_new_leader {
+            namespace.machine =
+                Dissemination::restore(Settings::default(), &namespace.ledger, Moment::at(namespace.now));
+        }
+        for (seq, types) in [(2, &["a"][..]), (3, &["b"]), (4, &[])] {
+            namespace.open(seq, types, (SidecarVersion::V118, 20));
+            namespace.settle(&[1, 2, 3, 4]);
+        }
+        let message = Message { operation: Operation::Report, version: None, entities: vec!["a".into(), "c".into()] };
+        namespace.step(Event::Received { stream: id(4), message });
+        let hosted = |namespace: &mut Namespace, millis| {
+            namespace.wait(millis);
+            namespace.settle(&[1, 2, 3, 4]);
+            [2, 3, 4].map(|seq| types_of(namespace, seq).concat())
+        };
+        assert_eq!(hosted(&mut namespace, 1000), ["", "b", "c"]);
+        let version = namespace.machine.version();
+        assert_eq!(hosted(&mut namespace, 47_000), ["", "b", "c"]);
+        assert_eq!(
+            (namespace.machine.version(), namespace.machine.counts().waiting),
+            (version, 2),
+            "no round is needed"
+        );
+        assert_eq!(hosted(&mut namespace, 4000), ["a", "b", "ac"]);
+    }
+}
+
+#[test]
+fn the_hold_follows_the_longest_lease() {
+    assert_eq!([30, 120].map(|lease| Settings::hold_after(Duration::from_secs(lease)).as_secs()), [60, 222]);
 }

@@ -50,10 +50,16 @@ async fn a_sidecar_with_the_identity_of_its_certificate_completes_a_round() {
     let (mut stream, lock) = opened(&sentry, &server, app()).await.expect("it is accepted");
     assert_eq!(lock.version, 1);
     stream.send(says::ack("app", &lock)).await;
-    let table = stream.expect("update").await;
-    assert_eq!(hosts_of(&table, "a"), ["10.0.0.1:50002"]);
-    stream.send(says::ack("app", &table)).await;
-    stream.expect("unlock").await;
+    // The round also has the orders that renew the lease.
+    let (mut order, mut hosts) = (stream.next().await.expect("an order"), Vec::new());
+    while order.operation != "unlock" {
+        if order.operation == "update" {
+            hosts = hosts_of(&order, "a").iter().map(ToString::to_string).collect();
+        }
+        stream.send(says::ack("app", &order)).await;
+        order = stream.next().await.expect("an order");
+    }
+    assert_eq!(hosts, ["10.0.0.1:50002"]);
 }
 
 #[tokio::test]
@@ -98,16 +104,17 @@ async fn only_the_operator_learns_which_sidecars_are_absent() {
 }
 
 #[tokio::test]
-async fn a_sidecar_whose_lease_expired_is_reported_while_it_runs_without_one() {
+async fn a_sidecar_whose_leases_keep_expiring_is_reported_while_it_runs_without_one() {
     let sentry = Sentry::start().await;
     let [tls, anchors, address] = sentry.flags();
-    let server = Server::alone(&[&tls, &anchors, &address, "--actor-lease"]).await;
+    let server = Server::alone(&[&tls, &anchors, &address]).await;
     let metrics = &server.placement.metrics;
     let counts = async |what: &str, expected: (i64, i64)| {
         let found = || (metrics.leased.get(), metrics.with_withdrawn_lease.get());
         wait_until(what, DEADLINE, || async { (found() == expected).then_some(()) }).await;
     };
-    for (what, expected) in [("the first stream has a lease", (1, 0)), ("the second has none", (0, 1))] {
+    let leased = ("the stream has a lease", (1, 0));
+    for (what, expected) in [leased, leased, leased, ("the fourth has none", (0, 1))] {
         let (mut stream, _) = opened(&sentry, &server, Host { api_level: 20, ..app() }).await.expect("it is accepted");
         counts(what, expected).await;
         // As daprd does at the end of its timer.

@@ -19,10 +19,14 @@ struct Cluster([Process; 3]);
 
 impl Cluster {
     async fn start() -> Self {
+        Self::holding_for("0s").await
+    }
+
+    async fn holding_for(hold: &str) -> Self {
         let peers = [0, 1, 2].map(|index| format!("p{index}={}", free_address())).join(",");
         let start = async |index: usize| {
             let flags =
-                [format!("--id=p{index}"), format!("--initial-cluster={peers}"), "--disseminate-hold=0s".into()];
+                [format!("--id=p{index}"), format!("--initial-cluster={peers}"), format!("--disseminate-hold={hold}")];
             Process::member(&flags).await
         };
         let cluster = Self([start(0).await, start(1).await, start(2).await]);
@@ -155,5 +159,38 @@ async fn replicas_that_are_killed_in_a_round_continue_from_their_disks() {
         let mut first = cluster.connect(2, says::v117("first", &["a"])).await;
         let table = until_hosts(&mut first, "first", &["first"]).await;
         assert!(table.version >= version, "{} after {version}", table.version);
+    }
+}
+
+/// As in the shutdown of a node. A host that was held would stay in the table for longer than the test waits.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_a_host_that_closed_its_stream_leaves_the_table_when_its_replica_stops() {
+    let _alone = ONE_CLUSTER.lock().await;
+    let mut cluster = Cluster::holding_for("10m").await;
+    for (round, after_leader) in [0, 1, 0].into_iter().enumerate() {
+        let index = (cluster.leader(None).await + after_leader) % 3;
+        // Each round has a namespace of its own, because the held host of the last one keeps others from joining.
+        let of = |name: &str| Host { namespace: format!("round-{round}"), ..says::v117(name, &["a"]) };
+        let mut stays = cluster.connect((index + 1) % 3, of("stays")).await;
+        let (mut stops, mut runs) =
+            (cluster.connect(index, of("stops")).await, cluster.connect(index, of("runs")).await);
+        let all = ["runs", "stays", "stops"];
+        tokio::join!(
+            until_hosts(&mut stays, "stays", &all),
+            until_hosts(&mut stops, "stops", &all),
+            until_hosts(&mut runs, "runs", &all)
+        );
+        stops.half_close();
+        while stops.next_whenever().await.is_ok() {}
+        cluster.0[index].running.signal("TERM");
+        let answers = async {
+            while let Ok(order) = runs.next_whenever().await {
+                runs.send(says::ack("runs", &order)).await;
+            }
+        };
+        tokio::join!(until_hosts(&mut stays, "stays", &["runs", "stays"]), answers);
+        cluster.0[index].running.kill();
+        cluster.0[index].start_again().await;
+        cluster.whole().await;
     }
 }

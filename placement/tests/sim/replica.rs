@@ -8,7 +8,7 @@ use actor_placement::clock::Clock;
 use actor_placement::consensus::{Leadership, node_id};
 use actor_placement::core::{Bounds, Settings};
 use actor_placement::grpc::{PlacementService, ServiceOptions};
-use actor_placement::hub::{Gate, Hub, HubHandle, HubOptions, HubParts, Input};
+use actor_placement::hub::{Gate, Hub, HubHandle, HubOptions, HubParts};
 use actor_placement::ledgers::Ledgers;
 use actor_placement::link::LinksTask;
 use actor_placement::metrics::Metrics;
@@ -205,8 +205,9 @@ impl Process {
         let (service, hub, replica, index) = (self.service.clone(), self.hub.clone(), self.replica.clone(), self.index);
         self.tasks.spawn(self.suspension.include(async move {
             service.leave();
-            hub.send(Input::Leave).await;
+            hub.leave().await;
             replica.transfer_leadership().await;
+            hub.end_streams().await;
             replica.node().leave().await;
             drop(reports.send(Report::Left(index)));
         }));

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use actor_placement::core::{Entry, Operation, Order, Protocol, SidecarVersion, StreamId, Table};
 use actor_placement::grpc::{PlacementService, RING_PATH};
 use bytes::{BufMut, Bytes, BytesMut};
-use grpc_server::{LastRead, PREFIX};
+use grpc_server::{LastRead, PREFIX, announced_length};
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Frame;
 use identity::Peer;
@@ -60,18 +60,17 @@ pub async fn carry(
         service.answer(&peer, request.body(body).expect("a request"), last_read).await
     };
     let mut body = response.into_body();
-    let mut why = String::new();
+    let (mut why, mut data) = (String::new(), BytesMut::new());
     while let Some(Ok(frame)) = body.frame().await {
-        let mut data = match frame.into_data() {
-            Ok(data) => data,
+        match frame.into_data() {
+            Ok(chunk) => data.extend_from_slice(&chunk),
             Err(end) => {
                 let status = end.trailers_ref().and_then(Status::from_header_map);
                 why.extend(status.as_ref().map(Status::message));
                 break;
             }
-        };
-        while data.len() >= PREFIX {
-            let length = u32::from_be_bytes([data[1], data[2], data[3], data[4]]) as usize;
+        }
+        while let Some(length) = announced_length(&data).filter(|length| data.len() >= PREFIX + length) {
             let message = data.split_to(PREFIX + length).split_off(PREFIX);
             let order = match &mut session {
                 Some(session) => Heard::Merged(session.obey(prost::Message::decode(message).expect("an order"))),

@@ -9,7 +9,7 @@ use grpc_server::{LastRead, RequestBody};
 use http::{HeaderValue, Request, Response};
 use identity::server::Incoming;
 use identity::workload::WorkloadOptions;
-use identity::{ControlPlaneService, Peer, PeerRule, Security, SpiffeId};
+use identity::{ControlPlaneService, Peer, PeerRule, Security};
 use runtime::{BoxError, CancellationToken, admin};
 use tokio::sync::watch;
 use tonic::body::Body;
@@ -17,6 +17,7 @@ use tonic::body::Body;
 use super::Sidecars;
 use crate::args::Config;
 use crate::core::HostList;
+use crate::core::cluster::authority::Authority;
 
 /// A header on every response from this port, so that a scheduler that probes it does not mistake it for a real
 /// placement service.
@@ -90,8 +91,11 @@ impl grpc_server::Service for RingService {
     /// sidecar switches to that protocol only if it cannot connect here. If it were admitted, it would move its whole
     /// namespace to the ring.
     fn admits(&self, peer: &Peer) -> bool {
-        let has_ring = |id: SpiffeId| self.hosts.borrow().ring_namespaces.contains(id.namespace().as_str());
-        !self.sidecars.is_capable(peer) || peer.id().is_ok_and(has_ring)
+        let (hosts, id) = (self.hosts.borrow().clone(), peer.id().ok());
+        let namespace = id.as_ref().map(|id| id.namespace().as_str());
+        let is_advertised = matches!(hosts.authority(namespace), Authority::Scheduler(Some(_)));
+        namespace.is_some_and(|name| hosts.ring_namespaces.contains(name))
+            || self.sidecars.needs_ring(peer, is_advertised)
     }
 
     fn connect(&self, peer: Peer, _stop: CancellationToken) -> Connection {

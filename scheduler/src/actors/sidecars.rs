@@ -12,6 +12,9 @@ use proto::scheduler::v1::WatchJobsRequestInitial;
 use runtime::CancellationToken;
 use runtime::log_limiter::cut;
 use tokio::sync::Notify;
+use tokio::time::Instant;
+
+use crate::core::cluster::newcomers::Newcomers;
 
 /// Maximum number of placement addresses that are taken from one stream. Clients choose them, so they need a limit.
 const MAX_OF_STREAM: usize = 8;
@@ -38,6 +41,7 @@ struct Shared {
     /// Whether `--placement-port` is set, without which sidecars before 1.19 cannot be served.
     has_ring_port: bool,
     warned: Once,
+    started: Instant,
 }
 
 #[derive(Default)]
@@ -50,6 +54,7 @@ struct Known {
     presumed_older: BTreeMap<Origin, CancellationToken>,
     /// The placement addresses that sidecars name, each with the number of streams that name it.
     addresses: BTreeMap<String, usize>,
+    newcomers: Newcomers<Origin>,
 }
 
 impl Known {
@@ -83,7 +88,7 @@ pub struct Registration {
 impl Sidecars {
     pub(super) fn new(incapable: Gauge, has_ring_port: bool) -> Self {
         let (known, changed, warned) = (Mutex::default(), Notify::new(), Once::new());
-        Self(Arc::new(Shared { known, changed, incapable, has_ring_port, warned }))
+        Self(Arc::new(Shared { known, changed, incapable, has_ring_port, warned, started: Instant::now() }))
     }
 
     pub fn register(&self, peer: Option<&Peer>, initial: &WatchJobsRequestInitial) -> Registration {
@@ -119,10 +124,15 @@ impl Sidecars {
         (!known.capable.is_empty() || self.0.has_ring_port, known.addresses.keys().take(MAX_PROBED).cloned().collect())
     }
 
-    /// Whether this peer is a sidecar that has said that it knows `ReportActorTypes`.
-    pub(super) fn is_capable(&self, peer: &Peer) -> bool {
-        let origin = origin(peer);
-        origin.is_some() && self.0.known.lock().capable.contains_key(&origin)
+    /// Whether this peer seems to lack `ReportActorTypes`: its job streams say so, or it has none here and keeps asking
+    /// for the ring although the lists tell sidecars to use the scheduler (`is_advertised`). Peers without an identity
+    /// cannot be told apart, so they always do.
+    pub(super) fn needs_ring(&self, peer: &Peer, is_advertised: bool) -> bool {
+        let (origin, mut known) = (origin(peer), self.0.known.lock());
+        if origin.is_none() || known.is_older(&origin) {
+            return true;
+        }
+        !known.capable.contains_key(&origin) && is_advertised && known.newcomers.admit(origin, self.0.started.elapsed())
     }
 
     /// If this peer has job streams and all are from a sidecar before 1.19, returns a token that is cancelled when that

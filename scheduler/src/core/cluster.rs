@@ -5,6 +5,7 @@ pub(crate) mod assignment;
 pub(crate) mod authority;
 pub(crate) mod clock_skew;
 pub(crate) mod hosts;
+pub(crate) mod newcomers;
 pub(crate) mod orphans;
 pub mod recovery;
 pub(crate) mod rollback_window;

@@ -44,5 +44,8 @@ pub async fn leave(node: &Node, hub: &HubHandle, placement: Option<&Placement>, 
     if timeout(REPORT_TIMEOUT, hub.end_streams()).await.is_err() {
         tracing::debug!("no leader knows yet that the streams of this replica have ended");
     }
+    if let Some(placement) = placement {
+        placement.hub.end_streams().await;
+    }
     node.leave().await;
 }

@@ -160,9 +160,13 @@ async fn the_port_of_the_placement_service_is_closed_to_a_sidecar_of_1_19() {
         let answer = client.watch_hosts(WatchHostsRequest {}).await;
         answer.is_err_and(|status| status.code() == Code::Unimplemented).then_some(())
     };
-    testkit::wait_until("the port is open", crate::sidecar::DEADLINE, || connects("new")).await;
     let _jobs = watch_jobs(&mut cluster.sidecar("ns", "new"), None, &[]).await;
-    assert_eq!([connects("new").await, connects("old").await], [None, Some(())]);
+    let tries = async || {
+        assert_eq!(connects("new").await, None);
+        connects("old").await
+    };
+    testkit::wait_until("a sidecar that keeps trying is admitted", crate::sidecar::DEADLINE, tries).await;
+    assert_eq!([connects("new").await, connects("unknown").await], [None, None]);
 }
 
 /// The lowest limit of all streams applies.

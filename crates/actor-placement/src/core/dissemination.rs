@@ -6,14 +6,14 @@
 //! normally sent to the sidecars only after Raft has committed it. Later changes wait for the next round.
 //!
 //! A new stream is *queued* until it is *admitted* to rounds. A *held* host has lost its stream, usually with its
-//! replica, and may still run actors by its last table. While any host is held, new tables add no hosts and no actor
-//! types, so that no other host takes over its actors. Version numbers such as 1.16 are those of the sidecar, daprd.
+//! replica, and may still run actors by its last table. Meanwhile no host gains one of its actor types, so that none
+//! takes over its actors. Version numbers such as 1.16 are those of the sidecar, daprd.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::command::{Command, EndReason, LedgerRecord, OrderId, OrderKind};
-use super::event::Event;
+use super::event::{Cut, Event};
 use super::moment::Moment;
 use super::round::Round;
 use super::round::admission_throttle::AdmissionThrottle;
@@ -75,7 +75,7 @@ pub struct Counts {
     /// Streams that wait to be admitted to rounds.
     pub queued: usize,
     pub held: usize,
-    /// Hosts that would gain actor types, but must wait because other hosts are held.
+    /// Hosts that would gain actor types, but must wait because hosts of these types are held.
     pub waiting: usize,
 }
 
@@ -87,12 +87,12 @@ impl Dissemination {
     /// Starts from the replicated state. Its hosts are held until they reconnect.
     pub fn restore(settings: Settings, ledger: &Ledger, now: Moment) -> Self {
         let hold = |(name, entry): (&Arc<str>, &Arc<Entry>)| {
-            let until = now + settings.hold_of(entry.leased, settings.hold);
+            let until = now + settings.hold_of(entry.leased, settings.silent_hold(ledger.protocol, settings.hold));
             (name.clone(), Hold { entry: (**entry).clone(), until, lost: None })
         };
         let mut absences = Absences::default();
         for (name, entry) in ledger.hosts.iter().filter(|_| ledger.protocol == Protocol::Ring) {
-            absences.begin(now, (entry.id.clone(), name.clone()), &entry.entities);
+            absences.begin(now, (entry.id.clone(), name.clone()), &entry.entities, entry.leased);
         }
         Self {
             settings,
@@ -156,7 +156,10 @@ impl Dissemination {
             Event::Delivered { streams, order } => self.delivered(now, &streams, order),
             Event::Unwritten { streams } => self.round.start_limits_of(&streams, now, &self.settings.limits),
             Event::Closed { stream } => self.close(now, stream),
-            Event::Cut { stream, cut } => self.hold(now, &[stream], self.settings.limits.after(cut)),
+            Event::Cut { stream, cut: cut @ Cut::Broken } => self.hold(now, &[stream], self.settings.limits.after(cut)),
+            Event::Cut { stream, cut: cut @ Cut::Silent } => {
+                self.hold(now, &[stream], self.settings.silent_hold(self.protocol, self.settings.limits.after(cut)));
+            }
             Event::Lost { replica } => self.lose(now, replica),
             Event::Resumed { streams } => self.resume(now, streams, &mut out),
             Event::Committed { version } => self.committed(now, version, &mut out),
@@ -222,7 +225,7 @@ impl Dissemination {
         let admitted = self.streams.values().filter(|s| s.stage == Stage::Admitted);
         let hosting = admitted.clone().filter(|s| !s.host.entities.is_empty()).count();
         let (queued, held) = (self.streams.queued().len(), self.holds.len());
-        let waiting = if held > 0 { self.changes.gaining() } else { 0 };
+        let waiting = self.changes.gaining().filter(|name| self.waits_for_hold(name)).count();
         Counts { admitted: admitted.count(), hosting, queued, held, waiting }
     }
 

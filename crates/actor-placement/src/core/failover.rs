@@ -8,9 +8,9 @@
 //! are added before that. A locked daprd 1.16 gets no second LOCK, only the UNLOCK that it still needs.
 //!
 //! If a replica is lost while a table is being sent, its hosts may have that table or the previous one. The round is
-//! abandoned, and the next table is limited to what both have in common. A new leader does not know the previous table.
-//! So unless Raft has recorded that all hosts installed the current one, it waits until no host is held, or until a
-//! stream proves that they did.
+//! abandoned, and for their actor types the next table is limited to what both have in common. A new leader does not
+//! know the previous table. So unless Raft has recorded that all hosts installed the current one, it waits until no
+//! host is held, or until a stream proves that they did.
 
 pub mod renewals;
 pub mod replica_lease;
@@ -120,7 +120,7 @@ impl Dissemination {
     pub(super) fn lose(&mut self, now: Moment, replica: u64) {
         let of = |seq| StreamId { replica, seq };
         let lost: Vec<_> = self.streams.range(of(0)..=of(u64::MAX)).map(|(id, _)| *id).collect();
-        self.hold(now, &lost, self.settings.hold);
+        self.hold(now, &lost, self.settings.silent_hold(self.protocol, self.settings.hold));
     }
 
     /// Removes streams whose sidecars may still run actors, and holds their hosts for `time` or until they reconnect. A
@@ -196,11 +196,11 @@ impl Dissemination {
         self.end(now, ended, EndReason::UnlockOverdue { version: self.version }, out);
     }
 
-    /// Whether the next table may add hosts or actor types. It may not while a held or stale host may use another
-    /// table, or while the UNLOCK of a stream in the round is deferred.
+    /// Whether the next table may add hosts or actor types, apart from the types of held hosts. It may not while a
+    /// stale host may use another table, or while the UNLOCK of a stream in the round is deferred.
     pub(super) fn next_table_may_grow(&self) -> bool {
         let takes_part = |id| self.streams.get(&id).is_some_and(|stream| stream.in_round);
-        self.holds.is_empty() && self.streams.stale().is_empty() && !self.unlocks.deferred().any(takes_part)
+        self.streams.stale().is_empty() && !self.unlocks.deferred().any(takes_part)
     }
 
     /// Whether the host has a stale stream, and so is outside the round and may use an older table. It then keeps its

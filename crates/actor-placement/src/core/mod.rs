@@ -26,7 +26,7 @@ pub use invariants::Violation;
 pub use moment::Moment;
 pub use round::SUSPENDED_AFTER;
 pub use round::phase::Phase;
-pub use settings::{Limits, Settings};
+pub use settings::{DEFAULT_LEASE, Limits, Settings};
 pub use sidecar::absences::SidecarName;
 pub use sidecar::authorize::{Claim, Refusal, authorize};
 pub use sidecar::bounds::{Bounds, Excess, LONGEST_NAME, MAX_TYPE_BYTES, MAX_TYPES};

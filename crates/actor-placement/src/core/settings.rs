@@ -10,6 +10,7 @@ use super::failover::replica_lease::STREAMS_GONE_AFTER;
 use super::round::phase::Phase;
 use super::sidecar::bounds::Bounds;
 use super::sidecar::host::SidecarVersion;
+use super::sidecar::protocol::Protocol;
 
 /// Time after which a 1.19 sidecar notices a silent connection to the scheduler: it pings after 10 s, and waits 5 s for
 /// the answer.
@@ -17,10 +18,8 @@ const NOTICED_AFTER: Duration = Duration::from_secs(15);
 /// Time that a 1.19 sidecar is given to finish its actor calls once it has noticed the loss of its stream. By default
 /// it needs up to 2 s.
 const DRAIN: Duration = Duration::from_millis(2500);
-/// Time after the last lease renewal at which a leased sidecar stops its actors, unless its pod configures another.
-const SIDECARS_TIMER: Duration = Duration::from_secs(30);
-/// Time that a leased sidecar is given to finish its running actor calls after [`SIDECARS_TIMER`] has expired.
-const LAST_TURNS: Duration = Duration::from_secs(24);
+/// Time after the last renewal at which a leased sidecar stops its actors, unless its pod configures another.
+pub const DEFAULT_LEASE: Duration = Duration::from_secs(30);
 
 /// Timeouts of the phases of a round. Some depend on the version of the sidecar.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -101,9 +100,21 @@ pub struct Settings {
 }
 
 impl Settings {
+    /// The value of `leased_hold` if no sidecar's lease is longer than `lease`. After it, daprd lets running calls go
+    /// on for four fifths of that time.
+    pub fn hold_after(lease: Duration) -> Duration {
+        STREAMS_GONE_AFTER + lease + lease * 4 / 5
+    }
+
     /// How long to hold a host: `time`, but at least `leased_hold` if the host has a lease.
     pub(super) fn hold_of(&self, is_leased: bool, time: Duration) -> Duration {
         if is_leased { time.max(self.leased_hold) } else { time }
+    }
+
+    /// How long to hold a silent host. On the scheduler's protocol its pings serve as a lease: it notices the silence
+    /// sooner, and then lets its calls go on for just as long.
+    pub(super) fn silent_hold(&self, protocol: Protocol, time: Duration) -> Duration {
+        self.hold_of(self.leases && protocol == Protocol::Rendezvous && !time.is_zero(), time)
     }
 }
 
@@ -115,8 +126,8 @@ impl Default for Settings {
             coalesce_window: Duration::ZERO,
             hold: Duration::from_secs(30),
             drain_limit: Duration::from_mins(1),
-            leases: false,
-            leased_hold: STREAMS_GONE_AFTER + SIDECARS_TIMER + LAST_TURNS,
+            leases: true,
+            leased_hold: Self::hold_after(DEFAULT_LEASE),
             forget: Duration::from_mins(5),
         }
     }

@@ -313,6 +313,11 @@ impl Coordinator {
         }
     }
 
+    /// Whether any table lists actor types that their host no longer runs.
+    pub fn has_departures(&self) -> bool {
+        self.namespaces.has_departures()
+    }
+
     pub fn next_deadline(&self) -> Option<Moment> {
         self.namespaces.next_deadline()
     }

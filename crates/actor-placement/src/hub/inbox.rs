@@ -11,7 +11,9 @@ use std::sync::Arc;
 use client_limits::KeyedSemaphores;
 use proto::placement::absences::{AbsenceList, ListAbsences};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
+use tokio::time::timeout;
 
+use super::shutdown::{COMMIT_TIMEOUT, REPORT_TIMEOUT, Stage};
 use super::{Gate, Input, NamespaceSummary};
 
 /// Capacity of each queue, and the number of permits of each namespace. Senders wait when either is used up.
@@ -83,6 +85,21 @@ impl Inbox {
 }
 
 impl HubHandle {
+    /// Makes the hub refuse new streams and start no more rounds. Call it before transferring Raft leadership.
+    pub async fn leave(&self) {
+        let (done, is_done) = oneshot::channel();
+        self.send(Input::Enter(Stage::Committing { _done: done })).await;
+        drop(timeout(COMMIT_TIMEOUT, is_done).await);
+        self.send(Input::Enter(Stage::Leaving)).await;
+    }
+
+    /// Ends all streams. Call it after the transfer of leadership, while the link to the leader still works.
+    pub async fn end_streams(&self) {
+        let (done, is_done) = oneshot::channel();
+        self.send(Input::Enter(Stage::Reporting { _done: done })).await;
+        drop(timeout(REPORT_TIMEOUT, is_done).await);
+    }
+
     /// Sends an input that does not come from a sidecar's stream. Does nothing during shutdown, when the hub has ended.
     pub async fn send(&self, input: Input) {
         // Reserve a slot first, to keep this future small: one that waits in `send` would store the input twice.

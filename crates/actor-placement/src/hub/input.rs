@@ -9,6 +9,7 @@ use tonic::Status;
 
 use super::Uplink;
 use super::messages::{Announce, FollowerMessage, LeaderMessage, ToFollower};
+use super::shutdown::Stage;
 use crate::core::{Cut, Host, Message, Protocol, SidecarVersion, StreamId};
 use crate::outbox::Outbox;
 use crate::status::Ending;
@@ -66,8 +67,8 @@ pub enum Input {
     Summarize(oneshot::Sender<Option<Vec<NamespaceSummary>>>),
     /// The operator asks which sidecars have lost their stream and not reconnected. Only a leader answers.
     ListAbsences(ListAbsences, oneshot::Sender<AbsenceList>),
-    /// The process is shutting down. The hub accepts no more streams, and leadership is being transferred.
-    Leave,
+    /// The shutdown of the process goes on to this stage.
+    Enter(Stage),
 }
 
 /// One namespace, as `/placement/state` lists it.

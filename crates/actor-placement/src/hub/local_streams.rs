@@ -2,7 +2,7 @@
 //! leader's *orders* (LOCK, UPDATE, UNLOCK).
 //!
 //! There are two kinds of leases here. The replica's lease, which a leader renews, lets it keep its streams. A
-//! sidecar's lease, which this replica renews if the feature is on, lets that sidecar run actors.
+//! sidecar's lease, which this replica renews, lets that sidecar run actors.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -84,7 +84,8 @@ impl LocalStreams {
         // Publish before ending the streams, so that a sidecar that reconnects at once is refused.
         self.publish(now);
         let loses_streams = !self.outboxes.is_empty();
-        self.end_all(&Ending::LostLeadership);
+        self.end_open(&Ending::LostLeadership);
+        self.streams.clear();
         loses_streams
     }
 
@@ -154,7 +155,7 @@ impl LocalStreams {
             if let Some(left_out) = self.context.log_limiter.next(namespace.clone()) {
                 tracing::warn!(
                     %namespace, app_id = %state.host.id, host = %state.host.name, left_out,
-                    "a sidecar gets no lease, because its previous lease expired despite renewals: check that \
+                    "a sidecar gets no lease, because its previous leases expired despite renewals: check that \
                      dapr.io/actors-disseminate-timeout is at least 10s, and that the pod gets enough CPU"
                 );
             }
@@ -176,8 +177,9 @@ impl LocalStreams {
         let now = self.context.clock.now();
         let frame = self.translator.translate(now, stream, delivery);
         let queued = match self.renewals.order(now, stream, delivery.order, frame.clone()) {
-            Some(orders) => outbox.send_all(orders.into_iter().map(encoded)),
-            None => outbox.send(frame),
+            // An UPDATE stops the timer of the lease, so it must not arrive without the renewal after it.
+            Some(orders) if orders.len() > 1 => outbox.send_together(orders.into_iter().map(encoded)),
+            _ => outbox.send(frame),
         };
         if queued.is_ok() {
             self.streams.sent(now, stream, delivery.order);
@@ -266,13 +268,16 @@ impl LocalStreams {
         true
     }
 
-    pub fn end_all(&mut self, ending: &Ending) {
-        for (stream, outbox) in self.outboxes.drain() {
-            self.translator.close(stream);
-            self.renewals.remove(stream);
-            outbox.end(ending);
+    /// Whether a leader has yet to learn that a sidecar has closed its stream.
+    pub fn has_unreported_ends(&self) -> bool {
+        self.streams.has_ends()
+    }
+
+    /// Ends and forgets the open streams. Those that their sidecars have closed are still announced to a leader.
+    pub fn end_open(&mut self, ending: &Ending) {
+        for stream in self.outboxes.keys().copied().collect::<Vec<_>>() {
+            self.end(stream, ending);
         }
-        self.streams.clear();
     }
 }
 

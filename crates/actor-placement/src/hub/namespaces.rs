@@ -90,6 +90,11 @@ impl Namespaces {
         self.all.get(namespace).is_some_and(|state| state.machine.phase() == Phase::Update)
     }
 
+    /// Whether any table lists actor types that their host no longer runs.
+    pub fn has_departures(&self) -> bool {
+        self.all.values().any(|state| state.machine.has_departures())
+    }
+
     pub fn protocol(&self, namespace: &Arc<str>) -> Protocol {
         self.all.get(namespace).map(|state| state.machine.protocol()).unwrap_or_default()
     }
@@ -204,6 +209,7 @@ impl Namespaces {
                         sidecar: Some(Sidecar { namespace, app_id, name }),
                         seconds,
                         actors_moved,
+                        was_leased: absence.was_leased,
                     });
                 }
             }

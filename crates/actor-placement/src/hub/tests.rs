@@ -412,7 +412,7 @@ async fn a_leader_starts_no_round_while_it_hands_leadership_over() {
         leader.rounds().await
     };
     assert_eq!(rounds_after_opening("second", 2).await, 2);
-    leader.hub.send(Input::Leave).await;
+    leader.hub.send(Input::Enter(Stage::Leaving)).await;
     assert_eq!(rounds_after_opening("third", 3).await, 2, "sidecars got a LOCK");
 }
 
@@ -425,8 +425,8 @@ async fn sidecars_that_have_the_new_table_are_unlocked_while_leadership_is_hande
         assert!(next_frame(&mut orders).await.is_data());
         assert_eq!(messages::read_order(&follower.next_orders().await), Some(OrderId { kind, version: 1 }));
         if kind == OrderKind::Update {
-            leader.hub.send(Input::Leave).await;
-            // The hub answers after it has read `Leave`.
+            leader.hub.send(Input::Enter(Stage::Leaving)).await;
+            // The hub answers after it has read that.
             assert_eq!(leader.rounds().await, 2);
         }
         let message = acknowledgement(operation, 1);
@@ -523,10 +523,10 @@ async fn the_lease_of_a_leader_whose_disk_hangs_grows_old() {
 async fn a_sidecar_keeps_its_lease_if_the_keepalive_has_ended_its_stream() {
     let leader = Leader::start(Settings::default()).await;
     let stream = |seq| StreamId { replica: node_id("p0"), seq };
-    let silent = Input::Cut { stream: stream(1), cut: Cut::Silent, ending: Ending::HalfClosed };
-    let expired = Input::Closed { stream: stream(1), ending: Ending::HalfClosed };
-    for (end, leased) in [(silent, 1), (expired, 0)] {
-        let mut hub = leader.idle_hub_with(Settings { leases: true, ..Settings::default() }, 3);
+    let silent = |stream| Input::Cut { stream, cut: Cut::Silent, ending: Ending::HalfClosed };
+    let expired = |stream| Input::Closed { stream, ending: Ending::HalfClosed };
+    for (end, leased) in [(silent as fn(_) -> _, 1), (expired, 0)] {
+        let mut hub = leader.idle_hub(3);
         hub.local.renew_lease(leader.clock.now());
         let open = |hub: &mut Hub, seq| {
             let (outbox, orders, _closed) = Outbox::new(Protocol::Ring);
@@ -534,11 +534,13 @@ async fn a_sidecar_keeps_its_lease_if_the_keepalive_has_ended_its_stream() {
             hub.open(&"ns".into(), state, outbox);
             orders
         };
-        let _first = open(&mut hub, 1);
-        let mut lock = translator::Delivery::new(OrderId { kind: OrderKind::Lock, version: 1 }, Bytes::new());
-        assert!(hub.local.deliver(stream(1), &mut lock).is_ok());
-        hub.take(end);
-        let _second = open(&mut hub, 2);
+        for seq in 1..=3 {
+            let _orders = open(&mut hub, seq);
+            let mut lock = translator::Delivery::new(OrderId { kind: OrderKind::Lock, version: 1 }, Bytes::new());
+            assert!(hub.local.deliver(stream(seq), &mut lock).is_ok());
+            hub.take(end(stream(seq)));
+        }
+        let _last = open(&mut hub, 4);
         assert_eq!((hub.local.count(), hub.local.count_leased()), (1, leased));
     }
 }

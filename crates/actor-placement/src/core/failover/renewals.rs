@@ -29,8 +29,11 @@ const UNANSWERED: Duration = Duration::from_secs(4);
 /// Number of periodic renewals that a stream must survive to prove that its sidecar's timer is longer than [`RENEWAL`].
 /// If the sidecar closes the stream earlier, its lease is assumed to have expired.
 const PROVEN_AFTER: u8 = 2;
-/// How long after an expiry this replica refuses the host a new lease. The sidecar may try other replicas before it
-/// returns to this one.
+/// Number of assumed expiries in a row after which a host gets no lease. Fewer may be restarts of its sidecar, which
+/// would then run unprotected.
+const WITHDRAWN_AFTER: u8 = 3;
+/// How long this replica remembers the expiries of a host after the last one. The sidecar may try other replicas before
+/// it returns to this one.
 const REMEMBERED: Duration = Duration::from_mins(1);
 
 /// A message to send on a leased stream: an order of the leader, or a renewal. `F` is the type of an encoded order.
@@ -47,8 +50,8 @@ pub enum Grant {
     Leased,
     /// No lease, because a LOCK would block this version of daprd, or because the client is a test client.
     Unfit,
-    /// No lease, because the host's previous lease seems to have expired although it was being renewed. Another lease
-    /// would stop its actors again.
+    /// No lease, because the host's previous leases seem to have expired although they were being renewed. Another
+    /// lease would stop its actors again.
     Withdrawn,
 }
 
@@ -74,15 +77,18 @@ struct ActorLease<F> {
     answered: Moment,
     /// Number of periodic renewals so far, without those that follow an order.
     renewals: u8,
+    /// Number of the host's previous leases that expired in a row.
+    expiries: u8,
 }
 
 /// The leased streams of one replica.
 #[derive(Clone, Debug)]
 pub struct Renewals<F> {
     streams: BTreeMap<StreamId, ActorLease<F>>,
-    /// Hosts whose lease has recently expired, and until when each is refused a new one.
-    expired: Times<HostKey>,
-    /// Open streams that were refused a lease because their host was in `expired`.
+    /// Hosts whose lease has recently expired, each with the number of its expiries in a row, and until when that is
+    /// remembered.
+    expired: Times<(HostKey, u8)>,
+    /// Open streams that were refused a lease.
     withdrawn: BTreeSet<StreamId>,
 }
 
@@ -97,20 +103,23 @@ fn key(namespace: &Arc<str>, state: &StreamState) -> HostKey {
 }
 
 impl<F: Clone> Renewals<F> {
-    /// Gives a new stream a lease, if its sidecar supports one and its previous lease did not just expire.
+    /// Gives a new stream a lease, if its sidecar supports one and its previous leases did not just expire.
     pub fn open(&mut self, namespace: &Arc<str>, state: &StreamState) -> Grant {
         // A client without API level is a test client of upstream.
         if state.sidecar_version != SidecarVersion::V118 || state.host.api_level == 0 {
             return Grant::Unfit;
         }
         let host = key(namespace, state);
-        if self.expired.get(&host).is_some_and(|until| state.opened < *until) {
+        let is_recent =
+            |count: &u8| self.expired.get(&(host.clone(), *count)).is_some_and(|until| state.opened < *until);
+        let expiries = (1..=WITHDRAWN_AFTER).rfind(is_recent).unwrap_or(0);
+        if expiries == WITHDRAWN_AFTER {
             self.withdrawn.insert(state.stream);
             return Grant::Withdrawn;
         }
         let (locked, update, sent, acknowledged, of_leader, renewals) = Default::default();
-        let leased =
-            ActorLease { host, locked, update, sent, acknowledged, of_leader, answered: state.opened, renewals };
+        let answered = state.opened;
+        let leased = ActorLease { host, locked, update, sent, acknowledged, of_leader, answered, renewals, expiries };
         self.streams.insert(state.stream, leased);
         Grant::Leased
     }
@@ -177,12 +186,11 @@ impl<F: Clone> Renewals<F> {
     }
 
     /// Removes a stream that its sidecar has closed. The sidecar does not say why. If the stream had got an order, and
-    /// was young or had missed renewals, its lease is assumed to have expired, and the host gets no new one for a
-    /// while.
+    /// was young or had missed renewals, its lease is assumed to have expired.
     pub fn closed_by_sidecar(&mut self, now: Moment, stream: StreamId) {
         let Some(leased) = self.streams.remove(&stream).filter(|leased| leased.locked.is_some()) else { return };
         if leased.renewals < PROVEN_AFTER || leased.answered + UNANSWERED <= now {
-            self.expired.insert(leased.host, now + REMEMBERED);
+            self.expired.insert((leased.host, leased.expiries + 1), now + REMEMBERED);
         }
     }
 
@@ -262,29 +270,41 @@ mod tests {
         assert_eq!(are_own, [false, false, false, true, true, false, true, false, true]);
     }
 
-    #[test]
-    fn a_host_that_expires_while_it_is_renewed_gets_no_further_lease_for_a_while() {
-        let comes_back = |renewed: &[u64], closed: u64, again: u64| {
-            let (mut renewals, _) = after_a_round();
-            for now in renewed {
-                renewals.due(at(*now), |_| true);
-                renewals.answers_renewal(at(*now), STREAM, Operation::Lock);
+    /// Lets the sidecar close its stream, `closed` seconds after it was opened, and as often as `times`. Returns the
+    /// second of the last time.
+    fn closes(renewals: &mut Renewals<&str>, times: u64, (renewed, closed): (&[u64], u64)) -> u64 {
+        for opened in (0..times).map(|time| time * closed) {
+            assert_eq!(open(renewals, (SidecarVersion::V118, 20), opened), Grant::Leased);
+            renewals.order(at(opened), STREAM, OrderId { kind: OrderKind::Lock, version: 7 }, "lock");
+            for now in renewed.iter().map(|after| at(opened + after)) {
+                renewals.due(now, |_| true);
+                renewals.answers_renewal(now, STREAM, Operation::Lock);
             }
-            renewals.closed_by_sidecar(at(closed), STREAM);
-            open(&mut renewals, (SidecarVersion::V118, 20), again)
+            renewals.closed_by_sidecar(at(opened + closed), STREAM);
+        }
+        times * closed
+    }
+
+    #[test]
+    fn a_host_that_keeps_expiring_while_it_is_renewed_gets_no_further_lease_for_a_while() {
+        let comes_back = |times, life, pause| {
+            let mut renewals = Renewals::default();
+            let closed = closes(&mut renewals, times, life);
+            open(&mut renewals, (SidecarVersion::V118, 20), closed + pause)
         };
-        assert_eq!(comes_back(&[], 2, 3), Grant::Withdrawn, "its timer is too short");
-        assert_eq!(comes_back(&[3, 6], 16, 17), Grant::Withdrawn, "it was too busy");
-        assert_eq!(comes_back(&[3, 6], 8, 9), Grant::Leased, "it has only restarted");
-        assert_eq!(comes_back(&[], 2, 62), Grant::Leased);
+        assert_eq!(comes_back(3, (&[], 2), 1), Grant::Withdrawn, "its timer is too short");
+        assert_eq!(comes_back(3, (&[3, 6], 16), 1), Grant::Withdrawn, "it is too busy");
+        assert_eq!(comes_back(2, (&[], 2), 1), Grant::Leased, "it may have failed at its start");
+        assert_eq!(comes_back(3, (&[3, 6], 8), 1), Grant::Leased, "it has only restarted");
+        assert_eq!(comes_back(3, (&[], 2), 60), Grant::Leased);
     }
 
     #[test]
     fn a_withdrawn_lease_is_counted_for_as_long_as_its_stream_lasts() {
-        let (mut renewals, _) = after_a_round();
-        renewals.closed_by_sidecar(at(2), STREAM);
+        let mut renewals = Renewals::default();
+        let closed = closes(&mut renewals, 3, (&[], 2));
         assert_eq!(renewals.count_withdrawn(), 0, "the sidecar may be gone");
-        open(&mut renewals, (SidecarVersion::V118, 20), 3);
+        open(&mut renewals, (SidecarVersion::V118, 20), closed + 1);
         renewals.due(at(3600), |_| true);
         assert_eq!((renewals.count(), renewals.count_withdrawn()), (0, 1));
         renewals.remove(STREAM);

@@ -117,6 +117,10 @@ impl ReplicaStreams {
         });
     }
 
+    pub fn has_ends(&self) -> bool {
+        !self.ends.is_empty()
+    }
+
     pub fn namespace(&self, stream: StreamId) -> Option<&Arc<str>> {
         self.streams.get(&stream).filter(|(_, s)| !s.ended).map(|(namespace, _)| namespace)
     }

@@ -23,7 +23,7 @@ impl Dissemination {
         let (hosted, mut types) = (table.by_type(), BTreeSet::new());
         streams.retain(|id| {
             let reported = self.streams[id].host.entities.iter();
-            let new: Vec<_> = reported.filter(|name| !hosted.contains_key(name)).collect();
+            let new: Vec<_> = reported.filter(|name| !hosted.contains_key(name) && !self.holds.freezes(name)).collect();
             types.extend(new.iter().copied().cloned());
             !new.is_empty()
         });

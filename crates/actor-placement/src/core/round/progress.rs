@@ -19,7 +19,7 @@ use crate::core::command::{Command, EndReason, LedgerRecord, Order};
 use crate::core::dissemination::Dissemination;
 use crate::core::event::Cut;
 use crate::core::moment::Moment;
-use crate::core::sidecar::host::SidecarVersion;
+use crate::core::sidecar::host::{Entry, SidecarVersion};
 use crate::core::sidecar::stream::{BlockedTypes, Installed, Stage, Stream, StreamId};
 use crate::core::table::Table;
 use crate::core::table::records::HostChange;
@@ -75,7 +75,7 @@ impl Dissemination {
     /// When the next round should start, given the oldest pending change that may be applied now. `None` if no round is
     /// needed.
     fn due(&self) -> Option<Moment> {
-        self.pacing.due(self.changes.oldest(self.may_grow()), self.changes.oldest_departure())
+        self.pacing.due(self.changes.oldest(|name| self.can_grow(name)), self.changes.oldest_departure())
     }
 
     /// Whether no round may start yet, because a host that could not take part may use a table that this leader does
@@ -161,7 +161,9 @@ impl Dissemination {
             return false;
         }
         let known = self.tables.host(&host.name);
-        self.may_grow() || self.streams.stale().contains(&id) || host.entry().is_none_or(|e| !e.gains_over(known))
+        let may_have =
+            |entry: Entry| !entry.gains_over(known) || (self.may_grow() && !self.holds.forbids(&entry, known));
+        self.streams.stale().contains(&id) || host.entry().is_none_or(may_have)
     }
 
     /// Admits all queued streams that may join now, other than those in `except`, and returns them.
@@ -283,14 +285,15 @@ impl Dissemination {
     /// Differences between the current table and the next one.
     fn host_changes(&self) -> Vec<HostChange> {
         let may_grow = self.next_table_may_grow();
+        let is_frozen = |actor_type: &Arc<str>| !may_grow || self.holds.freezes(actor_type);
         let mut names: BTreeSet<_> = self.changes.keys().cloned().collect();
-        if !may_grow {
+        if !may_grow || !self.holds.is_empty() {
             names.extend(self.tables.grown());
         }
         let change = |name: Arc<str>| {
             let before = self.tables.host(&name);
             let wanted = if self.has_stale_stream(&name) { before.cloned() } else { self.desired(&name, false) };
-            let entry = if may_grow { wanted } else { self.tables.narrowed(&name, wanted) };
+            let entry = wanted.and_then(|wanted| self.tables.narrowed(&name, wanted, is_frozen));
             (entry.as_ref() != before).then_some((name, entry))
         };
         names.into_iter().filter_map(change).collect()

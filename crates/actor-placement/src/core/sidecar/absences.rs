@@ -32,26 +32,36 @@ pub struct Absence<'a> {
     pub time: Duration,
     /// Whether the sidecar has left the table, and a connected host in the table has one of its actor types.
     pub actors_moved: bool,
+    /// Whether the sidecar had a lease, and so has stopped its actors by itself.
+    pub was_leased: bool,
 }
 
 #[derive(Clone, Debug, Default)]
 pub(in crate::core) struct Absences {
     /// When each absence expires.
     forgotten_at: Times<SidecarName>,
-    /// The actor types that each absent sidecar hosted, up to [`MAX_TYPES`].
-    types: BTreeMap<SidecarName, Vec<Arc<str>>>,
+    last_seen: BTreeMap<SidecarName, LastSeen>,
+}
+
+/// An absent sidecar at the end of its stream.
+#[derive(Clone, Debug)]
+struct LastSeen {
+    /// Its actor types, up to [`MAX_TYPES`].
+    types: Vec<Arc<str>>,
+    is_leased: bool,
 }
 
 impl Absences {
-    pub fn begin(&mut self, now: Moment, sidecar: SidecarName, types: &[Arc<str>]) {
-        self.types.insert(sidecar.clone(), types.iter().take(MAX_TYPES).cloned().collect());
+    pub fn begin(&mut self, now: Moment, sidecar: SidecarName, types: &[Arc<str>], is_leased: bool) {
+        let types = types.iter().take(MAX_TYPES).cloned().collect();
+        self.last_seen.insert(sidecar.clone(), LastSeen { types, is_leased });
         self.forgotten_at.insert(sidecar, now + REMEMBERED);
     }
 
     pub fn end(&mut self, stream: &Stream) {
         let sidecar = (stream.host.id.clone(), stream.host.name.clone());
         self.forgotten_at.remove(&sidecar);
-        self.types.remove(&sidecar);
+        self.last_seen.remove(&sidecar);
     }
 
     /// Removes expired absences, and also the oldest one if there are too many. `present` is the number of streams and
@@ -62,7 +72,7 @@ impl Absences {
             forgotten.extend(self.forgotten_at.remove_first());
         }
         for sidecar in forgotten {
-            self.types.remove(&sidecar);
+            self.last_seen.remove(&sidecar);
         }
     }
 
@@ -76,7 +86,8 @@ impl Absences {
         self.forgotten_at.iter().filter(move |(_, until)| now < **until).map(move |(sidecar, until)| Absence {
             sidecar,
             time: now + REMEMBERED - *until,
-            actors_moved: self.types[sidecar].iter().any(|kind| has_moved(&sidecar.1, kind)),
+            actors_moved: self.last_seen[sidecar].types.iter().any(|kind| has_moved(&sidecar.1, kind)),
+            was_leased: self.last_seen[sidecar].is_leased,
         })
     }
 }
@@ -144,7 +155,7 @@ mod tests {
         ledger.apply(&LedgerRecord::Table { version: 1, changes, protocol: Protocol::Ring, has_long_drain: false });
         let mut machine = Dissemination::restore(Settings::default(), &ledger, at(1));
         for (name, kind) in [("h3", "a"), ("h4", "b")] {
-            machine.absences.begin(at(1), ("app".into(), name.into()), &[kind.into()]);
+            machine.absences.begin(at(1), ("app".into(), name.into()), &[kind.into()], false);
         }
         let moved = |machine: &Dissemination| -> Vec<_> {
             machine.absences(at(2)).filter(|it| it.actors_moved).map(|it| it.sidecar.1.to_string()).collect()

@@ -135,10 +135,15 @@ impl Entry {
         table_bytes(name, &self.id, &self.entities)
     }
 
-    /// Whether this entry has actor types that `before` lacks. Also true if there was no entry before, or if the app id
-    /// or port differs, which makes it another host.
+    /// The actor types that `before` lacks. That is all of them if there was no entry before, or if the app id or port
+    /// differs, which makes it another host.
+    pub fn gained_over(&self, before: Option<&Self>) -> impl Iterator<Item = &Arc<str>> {
+        let before = before.filter(|before| before.id == self.id && before.port == self.port);
+        self.entities.iter().filter(move |actor_type| !before.is_some_and(|before| before.hosts(actor_type)))
+    }
+
     pub fn gains_over(&self, before: Option<&Self>) -> bool {
-        before.is_none_or(|b| b.id != self.id || b.port != self.port || self.entities.iter().any(|e| !b.hosts(e)))
+        self.gained_over(before).next().is_some()
     }
 
     /// Keeps only the actor types that `before` has too; `None` if there are none. All other fields are taken from

@@ -214,8 +214,8 @@ mod tests {
     }
 
     #[test]
-    fn a_silent_host_keeps_its_actors_until_it_must_have_noticed() {
-        let (limits, notice) = (Settings::default().limits, Duration::from_secs(13));
+    fn a_silent_host_keeps_its_actors_until_it_must_have_noticed_and_drained() {
+        let (limits, notice) = (Settings::default().limits, Duration::from_mins(1));
         for (cut, held) in [(Cut::Silent, notice), (Cut::Broken, Duration::from_millis(2500))] {
             let mut namespace = Namespace::with_two_hosts(V119);
             namespace.step(Event::Cut { stream: id(2), cut });

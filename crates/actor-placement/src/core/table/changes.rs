@@ -63,9 +63,9 @@ impl Changes {
         }
     }
 
-    /// When the oldest pending change began. A host that only gains actor types counts only if `may_grow` is true.
-    pub fn oldest(&self, may_grow: bool) -> Option<Moment> {
-        let gain = first(&self.gains).filter(|_| may_grow);
+    /// When the oldest pending change began. A host that only gains actor types counts only if `may_grow` says so.
+    pub fn oldest(&self, may_grow: impl Fn(&Arc<str>) -> bool) -> Option<Moment> {
+        let gain = self.gains.iter().find(|(_, name)| may_grow(name)).map(|(since, _)| *since);
         gain.into_iter().chain(first(&self.losses)).min()
     }
 
@@ -74,9 +74,9 @@ impl Changes {
         first(&self.departures)
     }
 
-    /// Number of hosts for which `Change::grows` is true.
-    pub fn gaining(&self) -> usize {
-        self.gains.len()
+    /// The hosts for which `Change::grows` is true.
+    pub fn gaining(&self) -> impl Iterator<Item = &Arc<str>> {
+        self.gains.iter().map(|(_, name)| name)
     }
 }
 
@@ -100,13 +100,14 @@ mod tests {
         let mut changes = Changes::default();
         changes.insert(joins.clone(), Change { since: at(1), left: None, grows: true });
         changes.insert(leaves.clone(), Change { since: at(2), left: Some(at(3)), grows: true });
-        let times = |changes: &Changes| (changes.oldest(true), changes.oldest(false), changes.oldest_departure());
-        assert_eq!((times(&changes), changes.gaining()), ((Some(at(1)), Some(at(2)), Some(at(3))), 2));
+        let times =
+            |changes: &Changes| (changes.oldest(|_| true), changes.oldest(|_| false), changes.oldest_departure());
+        assert_eq!((times(&changes), changes.gaining().count()), ((Some(at(1)), Some(at(2)), Some(at(3))), 2));
         changes.insert(leaves.clone(), Change { since: at(2), left: None, grows: true });
-        assert_eq!((times(&changes), changes.gaining()), ((Some(at(1)), None, None), 2));
+        assert_eq!((times(&changes), changes.gaining().count()), ((Some(at(1)), None, None), 2));
         changes.remove(&joins);
-        assert_eq!((times(&changes), changes.gaining()), ((Some(at(2)), None, None), 1));
+        assert_eq!((times(&changes), changes.gaining().count()), ((Some(at(2)), None, None), 1));
         changes.remove(&leaves);
-        assert_eq!((times(&changes), changes.gaining(), changes.len()), ((None, None, None), 0, 0));
+        assert_eq!((times(&changes), changes.gaining().count(), changes.len()), ((None, None, None), 0, 0));
     }
 }

@@ -1,8 +1,9 @@
 //! *Held* hosts: they have lost their stream, usually with its replica, but stay in the table for a while, because they
-//! may still run actors.
+//! may still run actors. Their actor types are *frozen* meanwhile: no host gains one, because it would get some of
+//! these actors. Each type has a hash ring of its own, so other types can change.
 //!
-//! After the loss of a replica or leader there may be thousands of them. Their total size and the earliest end of a
-//! hold are needed for many messages, so both are maintained on each change instead of being recomputed.
+//! After the loss of a replica or leader there may be thousands of them. Their total size, their types and the earliest
+//! end of a hold are needed for many messages, so these are maintained on each change instead of being recomputed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
@@ -38,6 +39,8 @@ pub(in crate::core) struct Holds {
     ends: BTreeSet<(Moment, Arc<str>)>,
     /// Estimated bytes that all held hosts add to an encoded table.
     table_bytes: usize,
+    /// The number of held hosts of each frozen actor type.
+    frozen: BTreeMap<Arc<str>, usize>,
 }
 
 impl Deref for Holds {
@@ -61,14 +64,30 @@ impl Holds {
         self.remove(&name);
         self.table_bytes += hold.entry.table_bytes(&name);
         self.ends.insert((hold.until, name.clone()));
+        for actor_type in &hold.entry.entities {
+            *self.frozen.entry(actor_type.clone()).or_default() += 1;
+        }
         self.of_host.insert(name, hold);
     }
 
     pub fn remove(&mut self, name: &Arc<str>) {
-        if let Some(hold) = self.of_host.remove(name) {
-            self.table_bytes -= hold.entry.table_bytes(name);
-            self.ends.remove(&(hold.until, name.clone()));
+        let Some(hold) = self.of_host.remove(name) else { return };
+        self.table_bytes -= hold.entry.table_bytes(name);
+        self.ends.remove(&(hold.until, name.clone()));
+        for actor_type in hold.entry.entities {
+            if let Some(others @ 1..) = self.frozen.remove(&actor_type).map(|hosts| hosts - 1) {
+                self.frozen.insert(actor_type, others);
+            }
         }
+    }
+
+    pub fn freezes(&self, actor_type: &Arc<str>) -> bool {
+        self.frozen.contains_key(actor_type)
+    }
+
+    /// Whether a host would gain a frozen actor type if its entry changed from `current` to `wanted`.
+    pub fn forbids(&self, wanted: &Entry, current: Option<&Entry>) -> bool {
+        !self.is_empty() && wanted.gained_over(current).any(|actor_type| self.freezes(actor_type))
     }
 
     /// Ends the hold of a host at `until`, unless it ends before.
@@ -125,8 +144,10 @@ mod tests {
         holds.prolong(Duration::from_secs(5));
         assert_eq!((holds.expire(at(5)), holds.expire(at(6)), holds.expire(at(6))), (None, Some(one), None));
         assert_eq!((holds.table_bytes_beside(&third), holds.first_end()), (each, Some(at(7))));
+        assert!(holds.freezes(&"a".into()) && !holds.freezes(&"b".into()));
         holds.remove(&other);
         assert_eq!((holds.table_bytes_beside(&third), holds.first_end()), (0, None));
+        assert!(!holds.freezes(&"a".into()));
     }
 
     #[test]

@@ -149,11 +149,28 @@ impl Dissemination {
         streams.find_map(|s| s.host.entry()).or_else(|| self.holds.get(name).map(|h| h.entry.clone()))
     }
 
-    /// Whether hosts may join the table or gain actor types now. They may not while any host is held, because it may
-    /// still run the actors that they would get. Nor may they while UNLOCKs are deferred until a daprd 1.16 has drained
-    /// its calls, because the waits of successive rounds would then add up for a 1.16 sidecar.
+    /// Whether hosts may join the table or gain actor types now, apart from frozen ones. They may not while UNLOCKs are
+    /// deferred until a daprd 1.16 has drained its calls, because the waits of successive rounds would then add up for
+    /// a 1.16 sidecar.
     pub(in crate::core) fn may_grow(&self) -> bool {
-        self.holds.is_empty() && self.unlocks.deferred().next().is_none()
+        self.unlocks.deferred().next().is_none()
+    }
+
+    /// Whether this host has reported an actor type that it cannot get while another host is held.
+    pub(in crate::core) fn waits_for_hold(&self, name: &Arc<str>) -> bool {
+        !self.holds.is_empty()
+            && self.desired(name, true).is_some_and(|wanted| self.holds.forbids(&wanted, self.tables.host(name)))
+    }
+
+    /// Whether a round would now give this growing host anything that it waits for. Of the hosts that wait for a frozen
+    /// actor type, only those that are admitted get their other types meanwhile.
+    pub(in crate::core) fn can_grow(&self, name: &Arc<str>) -> bool {
+        let gains_others = || {
+            let wanted = self.desired(name, false);
+            let allowed = wanted.and_then(|wanted| self.tables.narrowed(name, wanted, |it| self.holds.freezes(it)));
+            allowed.is_some_and(|allowed| is_new(&allowed, self.tables.host(name)))
+        };
+        self.may_grow() && (!self.waits_for_hold(name) || gains_others())
     }
 
     /// Compares a host with its entry in the current table, and records or clears its pending change. If the host is
@@ -164,10 +181,7 @@ impl Dissemination {
         }
         let desired = self.desired(name, true);
         let current = self.tables.host(name);
-        // A changed lease flag needs a new table, because it tells the next leader how long to hold the host. It is not
-        // urgent, so it is treated like a gain.
-        let is_new = |d: &Entry| d.gains_over(current) || current.is_some_and(|c| c.leased != d.leased);
-        let grows = desired.as_ref().is_some_and(is_new);
+        let grows = desired.as_ref().is_some_and(|desired| is_new(desired, current));
         let departs = current.is_some_and(|c| c.gains_over(desired.as_ref()));
         if !grows && !departs {
             self.changes.remove(name);
@@ -188,7 +202,7 @@ impl Dissemination {
     pub(in crate::core) fn note_absence(&mut self, now: Moment, stream: &Stream) {
         let (host, version) = (&stream.host, stream.sidecar_version);
         if version.is_sidecar() && version.protocol() == Protocol::Ring && self.streams.of_host(&host.name).is_empty() {
-            self.absences.begin(now, (host.id.clone(), host.name.clone()), &host.entities);
+            self.absences.begin(now, (host.id.clone(), host.name.clone()), &host.entities, host.leased);
         }
         self.absences.trim(now, self.streams.len() + self.holds.len());
     }
@@ -202,6 +216,11 @@ impl Dissemination {
         self.absences.remembered(now, move |name, kind| self.tables.host(name).is_none() && hosted.contains(kind))
     }
 
+    /// Whether the table lists actor types that their host no longer runs.
+    pub fn has_departures(&self) -> bool {
+        self.changes.oldest_departure().is_some()
+    }
+
     pub fn has_streams(&self) -> bool {
         !self.streams.is_empty()
     }
@@ -209,4 +228,10 @@ impl Dissemination {
     pub fn is_connected(&self, (app_id, name): &SidecarName) -> bool {
         self.streams.of_host(name).iter().any(|id| self.streams[id].host.id == *app_id)
     }
+}
+
+/// Whether `wanted` has more actor types than `current`, or another lease flag. The flag needs a new table, because it
+/// tells the next leader how long to hold the host.
+fn is_new(wanted: &Entry, current: Option<&Entry>) -> bool {
+    wanted.gains_over(current) || current.is_some_and(|current| current.leased != wanted.leased)
 }

@@ -127,14 +127,14 @@ impl Tables {
         self.before = None;
     }
 
-    /// Reduces the entry `wanted` to the actor types that the host has in the current table, and also in the earlier
-    /// tables that hosts may still use, if those are known. `None` if no type remains.
-    pub fn narrowed(&self, name: &Arc<str>, wanted: Option<Entry>) -> Option<Entry> {
-        let entry = wanted.and_then(|e| e.without_gains(self.host(name)))?;
-        match &self.before {
-            Some(before) => entry.without_gains(before.get(name).map(AsRef::as_ref)),
-            None => Some(entry),
-        }
+    /// Removes from the entry `wanted` each frozen actor type that the host lacks in the current table, or in a known
+    /// earlier one that hosts may still use. `None` if no type remains.
+    pub fn narrowed(&self, name: &Arc<str>, mut wanted: Entry, is_frozen: impl Fn(&Arc<str>) -> bool) -> Option<Entry> {
+        let in_use = [&self.table.hosts].into_iter().chain(&self.before);
+        let gained = in_use.flat_map(|hosts| wanted.gained_over(hosts.get(name).map(AsRef::as_ref)));
+        let refused: BTreeSet<_> = gained.filter(|actor_type| is_frozen(actor_type)).cloned().collect();
+        wanted.entities.retain(|actor_type| !refused.contains(actor_type));
+        (!wanted.entities.is_empty()).then_some(wanted)
     }
 
     /// The hosts that have actor types in the current table that they lack in the earlier tables that may still be in
