@@ -66,7 +66,7 @@ pub struct Args {
     /// Address that resolves to all placement replicas, used to detect stranded sidecars; empty turns that off.
     #[arg(long, value_name = "HOST:PORT", default_value = "")]
     pub placement_address: String,
-    /// Evict pods whose sidecar has been stranded for 90 s, within their disruption budgets.
+    /// Evict the pod of every stranded sidecar, and not only of those that may run moved actors or hang after their lease.
     #[arg(long)]
     pub restart_stranded_sidecars: bool,
     /// Evict pods that lack the current root this long before the old root expires, such as 1080h; `0` turns that off.

@@ -70,6 +70,7 @@ use tokio::sync::watch;
 use crate::args::{Config, WatchdogPeriod};
 use crate::core::api_kind::ApiKind;
 use crate::core::distribution::old_versions::Limits;
+use crate::core::eviction::stranded::Evicted;
 use crate::core::service::{Mtls, WorkloadKind};
 use crate::eviction::Gate;
 use crate::grpc::Api;
@@ -347,7 +348,7 @@ impl Operator {
         let placement = stranded_sidecars::Placement { address: self.config.args.placement_address.clone(), tls };
         let task = StrandedSidecars {
             gate: self.gate.clone(),
-            restarts: self.config.args.restart_stranded_sidecars,
+            evicted: if self.config.args.restart_stranded_sidecars { Evicted::All } else { Evicted::Harmful },
             events: self.events.clone(),
             metric: self.metrics.stranded_pods.clone(),
         };

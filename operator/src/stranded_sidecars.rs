@@ -2,8 +2,8 @@
 //! have lost placement and do not reconnect.
 //!
 //! It polls placement for sidecars without a stream, and checks their pods. Only pods with an injected sidecar are
-//! found. Each stranded sidecar gets a Kubernetes Event, and a series of a metric while it stays stranded. With
-//! `--restart-stranded-sidecars`, its pod is also evicted, unless the [`Gate`] spares it.
+//! found. Each stranded sidecar gets a Kubernetes Event, and a series of a metric while it stays stranded. If
+//! it is among the [`Evicted`], its pod is also evicted, unless the [`Gate`] spares it.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -29,7 +29,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 
 use crate::core::distribution::app_pod::AppPod;
 use crate::core::encoding::object::AppIdentity;
-use crate::core::eviction::stranded::{Absences, Heard, STRANDED_AFTER, Sidecar};
+use crate::core::eviction::stranded::{Absences, Evicted, Heard, STRANDED_AFTER, Sidecar};
 use crate::dynamic_resource::reference_to_pod;
 use crate::eviction::{Gate, Outcome, Request};
 use crate::pod_reader::{PodReader, Search};
@@ -92,8 +92,7 @@ impl Placement {
 #[derive(Clone)]
 pub struct StrandedSidecars {
     pub gate: Gate,
-    /// Whether the pods of stranded sidecars are evicted, and not only reported.
-    pub restarts: bool,
+    pub evicted: Evicted,
     pub events: Events,
     pub metric: StrandedPods,
 }
@@ -127,9 +126,9 @@ impl StrandedSidecars {
                     }
                 }
                 self.report(&absences, &connected);
-                for (sidecar, pod, purpose) in absences.to_restart(heard_at) {
-                    let is_wanted = self.restarts && started.elapsed() < heard_at + OUTDATED_AFTER;
-                    if is_wanted && self.restart(&sidecar.app, &pod, purpose).await {
+                for (sidecar, pod, purpose) in absences.to_restart(heard_at, self.evicted) {
+                    let is_current = started.elapsed() < heard_at + OUTDATED_AFTER;
+                    if is_current && self.restart(&sidecar.app, &pod, purpose).await {
                         absences.postpone(heard_at, &sidecar);
                     }
                 }
@@ -143,9 +142,13 @@ impl StrandedSidecars {
     /// Applies placement's answer to `absences`. Returns the namespaces in which at least one sidecar is connected to
     /// placement.
     fn hear(&self, absences: &mut Absences, list: AbsenceList, now: Duration) -> BTreeSet<String> {
-        let absent = list.absences.into_iter().filter_map(|wire::Absence { sidecar, seconds, actors_moved }| {
-            Some((self.read(sidecar?)?, Heard { time: Duration::from_secs(seconds.into()), actors_moved }))
-        });
+        let absent =
+            list.absences.into_iter().filter_map(|wire::Absence { sidecar, seconds, actors_moved, was_leased }| {
+                Some((
+                    self.read(sidecar?)?,
+                    Heard { time: Duration::from_secs(seconds.into()), actors_moved, was_leased },
+                ))
+            });
         let returned = list.returned.into_iter().filter_map(|sidecar| self.read(sidecar)).collect();
         absences.hear(now, absent.collect(), &returned);
         list.connected_namespaces.into_iter().collect()

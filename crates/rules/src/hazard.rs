@@ -23,7 +23,7 @@ pub enum Purpose {
     Watchdog,
     /// The sidecar is stranded: it has lost its connection to placement, and does not reconnect.
     Stranded,
-    /// The sidecar is stranded and its actors have moved to other pods, so an actor may now run in two places.
+    /// The sidecar is stranded without a lease, and its actors have moved to other pods, so an actor may now run in two places.
     ActorsMoved,
     /// The sidecar does not trust the current root certificate, and will lose its connections when the old root ends.
     OldRoot,
@@ -91,8 +91,12 @@ impl Hazard {
     pub fn stops(&self, purpose: Purpose) -> bool {
         use Purpose::{ActorsMoved, EndingRoot, OldRoot, Restart, Stranded, Watchdog};
         match self {
-            Self::OptedOut | Self::BarePod | Self::HeldBack => true,
-            Self::NoInjector | Self::NotSelected | Self::ComesBack => purpose != ActorsMoved,
+            Self::OptedOut
+            | Self::BarePod
+            | Self::HeldBack
+            | Self::NoInjector
+            | Self::NotSelected
+            | Self::ComesBack => true,
             Self::Incomplete | Self::ServiceDown(_) => !matches!(purpose, ActorsMoved | Restart),
             Self::Job | Self::UnknownController(_) | Self::EarlierReplacement => {
                 !matches!(purpose, Watchdog | ActorsMoved)

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use operator::args::WatchdogPeriod;
+use operator::core::eviction::stranded::Evicted;
 use operator::core::eviction::watchdog::Labelling;
 use operator::old_roots::OldRoots;
 use operator::reconcile::watchdog::Watchdog;
@@ -26,7 +27,7 @@ fn operator(world: &Arc<Mutex<World>>) -> Running {
         let watchdog = Watchdog::new(gate.clone(), Labelling::Off, 20, events.clone());
         let stranded = StrandedSidecars {
             gate: gate.clone(),
-            restarts: true,
+            evicted: Evicted::All,
             events: events.clone(),
             metric: metrics.stranded_pods,
         };

@@ -1,15 +1,17 @@
 //! Decides which sidecars are *stranded*, and when their pods are evicted. A sidecar is stranded if its pod is ready,
 //! but it has had no stream to placement for [`STRANDED_AFTER`].
 //!
-//! Such a sidecar has not noticed that its replica of placement is gone, or has been hanging since it noticed. It may
-//! run actors that have moved to other pods, and only a restart helps. Placement reports all sidecars that
-//! are *absent*, which means without a stream. Most of those have simply stopped, so each is checked against its pod.
+//! Such a sidecar has not noticed that its replica of placement is gone, has been hanging since its lease expired, or
+//! cannot reach placement. Without a lease, it may run actors that have moved to other pods. Placement reports all
+//! sidecars that are *absent*, which means without a stream. Most of those have simply stopped, so each is checked
+//! against its pod.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use rules::hazard::Purpose;
+use rules::sidecar::annotations::may_hang_after_lease;
 
 use crate::core::Uptime;
 use crate::core::distribution::app_pod::AppPod;
@@ -51,6 +53,27 @@ pub struct Heard {
     pub time: Duration,
     /// Whether the sidecar has left placement's table, and a connected host now serves one of its actor types.
     pub actors_moved: bool,
+    /// Whether the sidecar had a lease, and so has stopped its actors by itself.
+    pub was_leased: bool,
+}
+
+/// Which stranded sidecars are evicted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Evicted {
+    /// Those that may run actors which have moved, and those that may hang since their lease has expired.
+    Harmful,
+    All,
+}
+
+impl Heard {
+    /// Why the pod of this stranded sidecar should be evicted. `None` if it stays.
+    fn purpose(self, pod: &AppPod, evicted: Evicted) -> Option<Purpose> {
+        if self.actors_moved && !self.was_leased {
+            return Some(Purpose::ActorsMoved);
+        }
+        let hangs = self.was_leased && may_hang_after_lease(pod.tag.as_deref());
+        (hangs || evicted == Evicted::All).then_some(Purpose::Stranded)
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -142,17 +165,21 @@ impl Absences {
         }
     }
 
-    /// The pods to evict now, at most one of each app. Pods whose actors have moved to other hosts come first.
-    pub fn to_restart(&self, now: Uptime) -> Vec<(Sidecar, AppPod, Purpose)> {
+    /// The pods to evict now, at most one of each app. Those that may run actors which have moved come first.
+    pub fn to_restart(&self, now: Uptime, evicted: Evicted) -> Vec<(Sidecar, AppPod, Purpose)> {
         let is_overdue = |it: &Absence| {
             it.postponed_until <= now && it.heard.time + now.saturating_sub(it.heard_at) >= RESTART_AFTER
         };
-        let mut overdue: Vec<_> = self.stranded().map(|(sidecar, pod)| (sidecar, pod, &self.0[sidecar])).collect();
-        overdue.sort_by_key(|(.., absence)| (!absence.heard.actors_moved, absence.postponed_until));
+        let overdue = self.stranded().filter(|(sidecar, _)| is_overdue(&self.0[sidecar]));
+        let mut due: Vec<_> = overdue
+            .filter_map(|(sidecar, pod)| {
+                Some((sidecar.clone(), pod.clone(), self.0[sidecar].heard.purpose(pod, evicted)?))
+            })
+            .collect();
+        due.sort_by_key(|(sidecar, _, purpose)| (*purpose != Purpose::ActorsMoved, self.0[sidecar].postponed_until));
         let mut apps = BTreeSet::new();
-        overdue.retain(|(sidecar, _, absence)| is_overdue(absence) && apps.insert(&sidecar.app));
-        let purpose = |it: &Absence| if it.heard.actors_moved { Purpose::ActorsMoved } else { Purpose::Stranded };
-        overdue.into_iter().map(|(sidecar, pod, absence)| (sidecar.clone(), pod.clone(), purpose(absence))).collect()
+        due.retain(|(sidecar, ..)| apps.insert(sidecar.app.clone()));
+        due
     }
 }
 
@@ -197,7 +224,9 @@ mod tests {
             secs(0),
             numbers
                 .iter()
-                .map(|number| (sidecar(*number), Heard { time: secs(40), actors_moved: *number == 2 }))
+                .map(|number| {
+                    (sidecar(*number), Heard { time: secs(40), actors_moved: *number == 2, was_leased: false })
+                })
                 .collect(),
             &BTreeSet::new(),
         );
@@ -227,17 +256,36 @@ mod tests {
     #[test]
     fn a_new_leader_of_the_operator_gives_a_long_absent_sidecar_time_to_reconnect() {
         let mut absences = Absences::default();
-        let heard = Heard { time: secs(600), actors_moved: false };
+        let heard = Heard { time: secs(600), actors_moved: false, was_leased: false };
         absences.hear(secs(0), [(sidecar(1), heard)].into(), &BTreeSet::new());
         absences.found(&app(), &[pod(1, "ready")]);
-        assert_eq!([149, 150].map(|now| absences.to_restart(secs(now)).len()), [0, 1]);
+        assert_eq!([149, 150].map(|now| absences.to_restart(secs(now), Evicted::All).len()), [0, 1]);
+    }
+
+    #[test]
+    fn by_default_only_a_sidecar_that_may_run_moved_actors_or_hangs_is_evicted() {
+        use Purpose::{ActorsMoved, Stranded};
+        for (tag, was_leased, actors_moved, expected) in [
+            ("1.17.21", false, true, Some(ActorsMoved)),
+            ("1.17.21", false, false, None),
+            ("1.19.3", false, true, Some(ActorsMoved)),
+            ("1.18.4", true, true, Some(Stranded)),
+            ("1.18.4", true, false, Some(Stranded)),
+            ("latest", true, false, Some(Stranded)),
+            ("1.18.5", true, true, None),
+        ] {
+            let heard = Heard { time: secs(90), actors_moved, was_leased };
+            let pod = AppPod { tag: Some(tag.into()), ..pod(1, "ready") };
+            assert_eq!(heard.purpose(&pod, Evicted::Harmful), expected, "{tag} {heard:?}");
+            assert_eq!(heard.purpose(&pod, Evicted::All), expected.or(Some(Stranded)));
+        }
     }
 
     #[test]
     fn one_pod_of_an_app_is_restarted_late_and_later_still_after_an_outage() {
         let mut absences = absences(&[1, 2, 3], &[pod(1, "ready"), pod(2, "ready"), pod(3, "ready")]);
         let restarted = |absences: &Absences, now| {
-            absences.to_restart(secs(now)).into_iter().map(|it| it.1.name).collect::<String>()
+            absences.to_restart(secs(now), Evicted::All).into_iter().map(|it| it.1.name).collect::<String>()
         };
         absences.excuse(secs(5), &["shop".into()].into());
         assert_eq!([49, 50].map(|now| restarted(&absences, now)), ["", "cart-2"]);

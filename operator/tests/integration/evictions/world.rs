@@ -204,7 +204,7 @@ impl World {
             (self.troubles[pod.app] == Some(Trouble::OptedOut), "its app opts out"),
             (pod.revision != self.revision(pod.app), "its owner holds a template back"),
             (!is_bare && days_left.is_none() && !is_stranded, "a new pod would fare no better"),
-            (is_careful && !self.has_injector, "no injector is ready"),
+            (!self.has_injector, "no injector is ready"),
             (is_careful && !self.has_sentry, "no sentry is ready"),
             (is_careful && kind == Kind::Job && !is_bare, "a Job loses its work"),
             (is_careful && kind != Kind::Job && lacks_pods, "its app lacks a pod"),
@@ -243,7 +243,7 @@ impl World {
     pub fn absences(&self, ListAbsences { least_seconds, mut known }: ListAbsences) -> AbsenceList {
         let absence = |pod: &Pod| {
             let seconds = Some(self.now - pod.absent_since?).filter(|seconds| *seconds >= least_seconds)?;
-            Some(Absence { sidecar: Some(pod.sidecar()), seconds, actors_moved: pod.actors_moved })
+            Some(Absence { sidecar: Some(pod.sidecar()), seconds, actors_moved: pod.actors_moved, was_leased: false })
         };
         let connected: Vec<_> = self.pods.iter().filter(|pod| pod.is_connected()).map(Pod::sidecar).collect();
         known.retain(|sidecar| connected.contains(sidecar));
