@@ -95,8 +95,12 @@ global:
   actors:
     enabled: true
     serviceName: "placement"
-    # true: sidecars from 1.18 on stop their actors when they hear nothing from placement for 30 s.
-    lease: false
+    # added: sidecars from 1.18 on stop their actors when they hear nothing from placement for
+    # 30 s. With false, an actor can run on two hosts after a node has failed.
+    lease: true
+    # added: the longest dapr.io/actors-disseminate-timeout that a pod gets, at least 30s. After
+    # a node has failed, its actors wait for 1.8 times this and 6 s.
+    maxLeaseDuration: 30s
     # How long a host that is late for a new table keeps its actors, to finish its calls. Empty means 60s.
     drainLimit: ""
   reminders:
@@ -210,7 +214,8 @@ dapr_operator:
   watchInterval: "0"
   watchNamespace: ""
   maxPodRestartsPerMinute: 20
-  # added: evict pods whose sidecar has lost placement and does not reconnect.
+  # added: true: evict every pod whose sidecar has lost placement and does not reconnect.
+  # Otherwise only those that may run actors which have moved, or hang after their lease.
   restartStrandedSidecars: false
   # added: evict pods that lack the current root this long before the old one ends,
   # for example 1080h. Empty: never.
@@ -417,7 +422,7 @@ dapr_sidecar_injector:
   # added: true: native sidecars start before the init containers of the pod, which can
   # then use them.
   nativeSidecarFirst: false
-  # added: true: pods get sysctls for short TCP keepalives, so that their sidecars notice
+  # added: true: pods get sysctls for short TCP keepalives, so that sidecars of 1.17 notice
   # within 20 s that the node of a placement replica has failed.
   tcpKeepalive: false
   # added: true: a sidecar with a memory limit gets GOMEMLIMIT, so that it collects its
@@ -442,8 +447,8 @@ dapr_sidecar_injector:
   extraEnvVars: {}
 
 dapr_placement:
-  # added: number of replicas. Unset: 3 with HA (`global.ha.enabled` or `ha`), otherwise
-  # 1. More than 1 implies `ha`.
+  # added: number of replicas. More than 1 implies `ha`. Unset: 3, but without HA
+  # (`global.ha.enabled` or `ha`) `helm upgrade` keeps the number that runs.
   # replicas: 3
   logLevel: info
   component: placement

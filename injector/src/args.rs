@@ -10,6 +10,7 @@ use std::path::PathBuf;
 use clap::Parser;
 use identity::workload::{Host, TokenError, TokenSource};
 use identity::{AppId, NameError, Namespace, SpiffeId, TrustDomain};
+use literals::duration::GoDuration;
 use literals::is_truthy;
 use runtime::args::{CapacityArgs, HealthArgs, KubeArgs, LogArgs, MetricsArgs};
 
@@ -47,8 +48,11 @@ pub struct Args {
     /// Start native sidecars before the pod's init containers, which then can use them, instead of after them.
     #[arg(long)]
     pub native_sidecar_first: bool,
-    /// Give pods sysctls for short TCP keepalives, so that sidecars notice within 20 s that a replica of placement has
-    /// gone silent.
+    /// The longest dapr.io/actors-disseminate-timeout that a sidecar gets, as in placement's flag; 0s means no limit.
+    #[arg(long, value_name = "DURATION", default_value = "30s")]
+    pub max_lease_duration: GoDuration,
+    /// Give pods sysctls for short TCP keepalives, so that sidecars without a lease notice within 20 s that a replica
+    /// of placement has gone silent.
     #[arg(long)]
     pub tcp_keepalive: bool,
     /// Set GOMEMLIMIT of a sidecar to 90 % of its memory limit, unless the pod sets that variable.
@@ -197,6 +201,7 @@ fn installation(
         image: environment.get("SIDECAR_IMAGE").ok_or(ConfigError::Missing { name: "SIDECAR_IMAGE" })?,
         pull_policy: pull_policy.as_deref().map_or(PullPolicy::Always, PullPolicy::from),
         actors: Actors::Off,
+        max_lease: Some(args.max_lease_duration).filter(|max| max.to_std().is_some_and(|max| !max.is_zero())),
         reminders: None,
         scheduler: args.scheduler_enabled,
         security: security(environment)?,

@@ -8,14 +8,8 @@ global:
     topologyKey: kubernetes.io/hostname
     podAntiAffinityPolicy: requiredDuringSchedulingIgnoredDuringExecution
   priorityClassName: system-cluster-critical
-  actors:
-    lease: true
-
-dapr_operator:
-  restartStrandedSidecars: true
 
 dapr_sidecar_injector:
-  tcpKeepalive: true
   sidecarGoMemLimit: true
 
 dapr_scheduler:

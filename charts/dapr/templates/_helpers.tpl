@@ -280,6 +280,14 @@ extraEnvVars, which win if both have a name. Server-side apply refuses two varia
 {{- if not (kindIs "invalid" .global.actors.drainLimit) }}{{ .global.actors.drainLimit }}{{ end -}}
 {{- end -}}
 
+{{/* dict "prefix" of the names "actors" global.actors: the variables for the lease, in the service that places actors. */}}
+{{- define "dapr.leaseEnv" -}}
+- name: {{ .prefix }}_ACTOR_LEASE
+  value: {{ .actors.lease | quote }}
+- name: {{ .prefix }}_MAX_LEASE_DURATION
+  value: {{ .actors.maxLeaseDuration | quote }}
+{{- end -}}
+
 {{/* dict "scope" . "binary" "/operator" "apiVersion" true: command and first arguments, in the debugger if it is on. */}}
 {{- define "dapr.command" -}}
 command:

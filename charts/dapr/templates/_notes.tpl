@@ -19,6 +19,11 @@ The reused values have old defaults, in whose place the new defaults apply:
 {{ join "\n" . | indent 4 }}
 To keep one, upgrade with --reset-then-reuse-values, and --set it.
 {{- end }}
+{{- if and (include "dapr.placementEnabled" .V.global) .V.dapr_placement.isKept }}
+
+Placement keeps its single replica, so all actors stop while the node of that replica is silent.
+To get three, as a new installation has, upgrade again with --set dapr_placement.replicas=3.
+{{- end }}
 {{- if include "dapr.schedulerServesPlacement" .V }}
 
 The scheduler places actors, also for sidecars before 1.19. Placement is not installed.

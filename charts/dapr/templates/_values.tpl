@@ -33,7 +33,7 @@ Neither .Values nor the values of a parent chart are changed.
 {{- include "dapr.resolveTrustDomain" (dict "v" $v "default" $index.defaults.global.mtls.controlPlaneTrustDomain) -}}
 {{- include "dapr.resolveReplicas" $v -}}
 {{- if not .Values.valuesVersion }}{{ include "dapr.resolveOldDefaults" (dict "v" $v "defaults" $index.defaults) }}{{ end -}}
-{{- include "dapr.resolvePlacement" $v -}}
+{{- include "dapr.resolvePlacement" (dict "namespace" .Release.Namespace "v" $v) -}}
 {{- include "dapr.resolveScheduler" $v -}}
 {{- include "dapr.resolveDnsSuffix" $v.global -}}
 {{- include "dapr.resolveNamespaces" (dict "rbac" $v.global.rbac "own" .Release.Namespace) -}}
@@ -187,7 +187,7 @@ if the user had set them, and lists them in `replacedDefaults`. dict "v" values 
 {{- define "dapr.resolveFormerDefaults" -}}
 {{- $replaced := list -}}
 {{- $all := dict "dapr_rbac.secretReader.enabled" true -}}
-{{- if .version }}{{ $all = merge $all (dict "dapr_sidecar_injector.guard" "none" "dapr_scheduler.serveBacklog" true) }}{{ end -}}
+{{- if .version }}{{ $all = merge $all (dict "dapr_sidecar_injector.guard" "none" "dapr_scheduler.serveBacklog" true "global.actors.lease" false) }}{{ end -}}
 {{- if not (contains "+defaults." .version) -}}
 {{- range $path, $former := $all -}}
 {{- $keys := splitList "." $path -}}
@@ -274,20 +274,26 @@ Sets `enabled` to whether the Role for Secrets is rendered, which it never is be
 {{- end -}}
 
 {{/*
-Sets `replicas`, `ha` (whether pods are spread) and `peers`, the number of Raft members. With `scaleZero` there are
-no replicas, but the members stay.
+Sets `replicas`, `peers` (the number of Raft members), `ha` (whether the values ask for several replicas, which then
+have claims) and `isKept` (whether only the installed number makes it one replica). With `scaleZero` there are no
+replicas, but the members stay. dict "namespace" of the release "v" values
+
+An upgrade keeps the number that runs, because more replicas form a new cluster, which waits for all its members.
 */}}
 {{- define "dapr.resolvePlacement" -}}
-{{- $values := .dapr_placement -}}
-{{- $ha := or .global.ha.enabled $values.ha -}}
-{{- $peers := ternary 3 1 $ha -}}
+{{- $values := .v.dapr_placement -}}
+{{- $ha := or .v.global.ha.enabled $values.ha -}}
+{{- $running := lookup "apps/v1" "StatefulSet" .namespace "dapr-placement-server" | dig "spec" "replicas" 0 | int -}}
+{{- $peers := ternary 3 (default 3 $running) $ha -}}
+{{- $_ := set $values "isKept" (and (eq $peers 1) (kindIs "invalid" $values.replicas) (not $values.scaleZero)) -}}
 {{- if not (kindIs "invalid" $values.replicas) -}}
 {{- $peers = int $values.replicas -}}
+{{- $ha = or $ha (gt $peers 1) -}}
 {{- if and $values.scaleZero (gt $peers 0) -}}
 {{- fail (printf "dapr_placement.replicas is %d but dapr_placement.scaleZero is true: set one of them" $peers) -}}
 {{- end -}}
 {{- end -}}
-{{- $_ := set $values "ha" (or $ha (gt $peers 1)) -}}
+{{- $_ := set $values "ha" $ha -}}
 {{- $_ := set $values "peers" (max 1 $peers) -}}
 {{- $_ := set $values "replicas" (ternary 0 $peers (eq $values.scaleZero true)) -}}
 {{- end -}}

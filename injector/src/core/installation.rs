@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::{ResourceRequirements, Toleration};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
+use literals::duration::GoDuration;
 
 #[derive(Debug, Clone)]
 #[expect(clippy::struct_excessive_bools, reason = "independent settings")]
@@ -20,6 +21,8 @@ pub struct Installation {
     pub pull_policy: PullPolicy,
     /// The service that tells sidecars where each actor runs.
     pub actors: Actors,
+    /// The longest `dapr.io/actors-disseminate-timeout` that a sidecar gets. `None` if placement grants no leases.
+    pub max_lease: Option<GoDuration>,
     /// Value of the sidecars' flag `--reminders-service`, as `name:address`. `None` omits the flag.
     pub reminders: Option<String>,
     /// Whether sidecars get the address of the scheduler.

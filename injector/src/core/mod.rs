@@ -25,6 +25,7 @@ pub mod flags;
 pub mod glob;
 pub mod installation;
 pub mod keepalive;
+pub mod lease;
 pub mod notice;
 pub mod outcome;
 pub mod patch;

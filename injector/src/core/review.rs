@@ -18,6 +18,7 @@ use super::context::{Ownership, PodContext, ReviewContext};
 use super::controller::{Controller, KIND_NAMES};
 use super::defaults::Defaults;
 use super::finding::{Effect, PodFinding, Problem, cut, quoted};
+use super::lease;
 use super::notice::Notice;
 use super::options::Options;
 use super::outcome::{Denial, Outcome};
@@ -153,6 +154,7 @@ fn inject(mut pod: Pod, request: &Request<'_>, context: &ReviewContext<'_>) -> R
         && !has_env
         && pod.metadata.annotations.remove(ENV.key).is_some_and(|list| !list.is_empty());
     let awaits_env = lacks_env && !is_preview && context.ownership == Ownership::Unverified;
+    let long_lease = context.installation.max_lease.and_then(|max| lease::limit(&mut pod, max));
     let options = Options::of(&pod);
     let is_unverified = options.components.inject && may_be_forged;
     let unverified =
@@ -182,6 +184,7 @@ fn inject(mut pod: Pod, request: &Request<'_>, context: &ReviewContext<'_>) -> R
     findings.retain(|found| !context.installation.annotation_flags.contains_key(&found.place));
     findings.extend_from_slice(defaults.findings());
     findings.extend(is_unverified.then(without_components).into_iter().chain(lacks_env.then(without_env)));
+    findings.extend(long_lease);
     let injection = plan(&pod, app_id, &options, &pod_context, &mut findings);
     let mut patch = patch(&pod, &injection);
     // If `dapr.io/config` comes from a default, write it into the pod, because sentry and the operator read it there.

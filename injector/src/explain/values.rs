@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use clap::Parser;
+use literals::duration::GoDuration;
 use serde_json::{Value, json};
 
 use crate::args::Args;
@@ -45,6 +46,7 @@ pub struct ChartSettings {
     pub mtls: bool,
     scheduler: bool,
     native_sidecar_first: bool,
+    max_lease_duration: Option<GoDuration>,
     tcp_keepalive: bool,
     go_mem_limit: bool,
     empty_dir_size_limit: String,
@@ -94,8 +96,12 @@ impl ChartSettings {
         };
         environment.insert("SIDECAR_IMAGE".to_owned(), image);
         environment.insert("NAMESPACE".to_owned(), namespace.to_owned());
+        let has_lease = text("/global/actors/lease") != "false";
         Self {
             environment,
+            max_lease_duration: if has_lease { text("/global/actors/maxLeaseDuration") } else { "0s".into() }
+                .parse()
+                .ok(),
             mtls: text("/global/mtls/enabled") != "false",
             scheduler: text("/global/scheduler/enabled") != "false",
             native_sidecar_first: text("/dapr_sidecar_injector/nativeSidecarFirst") == "true",
@@ -113,6 +119,7 @@ impl ChartSettings {
         Args {
             scheduler_enabled: self.scheduler,
             native_sidecar_first: self.native_sidecar_first,
+            max_lease_duration: self.max_lease_duration.unwrap_or(args.max_lease_duration),
             tcp_keepalive: self.tcp_keepalive,
             go_mem_limit: self.go_mem_limit,
             empty_dir_size_limit: self.empty_dir_size_limit.clone(),
@@ -145,7 +152,7 @@ mod tests {
     use super::*;
 
     /// Variables of the injector itself, and those that combine several values.
-    const OTHERS: [&str; 15] = [
+    const OTHERS: [&str; 16] = [
         "DAPR_TRUST_ANCHORS_FILE",
         "DAPR_SENTRY_ADDRESS",
         "DAPRCP_INJECTOR_ADVICE",
@@ -153,6 +160,7 @@ mod tests {
         "DAPRCP_INJECTOR_WATCH_NAMESPACE",
         "SIDECAR_IMAGE",
         "DAPRCP_INJECTOR_NATIVE_SIDECAR_FIRST",
+        "DAPRCP_INJECTOR_MAX_LEASE_DURATION",
         "DAPRCP_INJECTOR_TCP_KEEPALIVE",
         "DAPRCP_INJECTOR_GO_MEM_LIMIT",
         "DAPRCP_INJECTOR_EMPTY_DIR_SIZE_LIMIT",

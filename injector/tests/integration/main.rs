@@ -12,6 +12,7 @@ mod explain;
 mod golden;
 mod keepalive;
 mod large_patches;
+mod lease;
 mod memory;
 mod native;
 mod owners;

@@ -39,6 +39,8 @@ upstream's image would refuse unknown flags. */}}
 - name: DAPRCP_INJECTOR_NATIVE_SIDECAR_FIRST
   value: "true"
 {{- end }}
+- name: DAPRCP_INJECTOR_MAX_LEASE_DURATION
+  value: {{ ternary $values.global.actors.maxLeaseDuration "0s" $values.global.actors.lease | quote }}
 {{- if $values.tcpKeepalive }}
 - name: DAPRCP_INJECTOR_TCP_KEEPALIVE
   value: "true"

@@ -3,8 +3,8 @@
 {{- if include "dapr.placementEnabled" .Values.global }}
 {{- /* A single replica has no log on disk. After HA is turned off, its log would name the former members, and the
 replica would wait for a majority of them. */}}
-{{- $keepsLog := and (gt (int .Values.peers) 1) (not .Values.cluster.forceInMemoryLog) }}
 {{- $claims := include "dapr.placementClaims" . }}
+{{- $keepsLog := and $claims (gt (int .Values.peers) 1) (not .Values.cluster.forceInMemoryLog) }}
 {{- $windows := eq .Values.global.daprControlPlaneOs "windows" }}
 {{- $logPath := ternary .Values.cluster.logStoreWinPath .Values.cluster.logStorePath $windows }}
 apiVersion: apps/v1
@@ -96,9 +96,6 @@ spec:
         {{- with include "dapr.drainLimit" .Values }}
         - "--disseminate-drain-limit={{ . }}"
         {{- end }}
-        {{- if .Values.global.actors.lease }}
-        - "--actor-lease"
-        {{- end }}
         {{- include "dapr.metricsArgs" . | nindent 8 }}
         {{- include "dapr.tlsArgs" . | nindent 8 }}
         env:
@@ -107,15 +104,11 @@ spec:
       {{- toYaml . | nindent 6 }}
       {{- end }}
       volumes:
-      {{- if and $keepsLog (not $claims) }}
-      - name: raft-log
-        {{ include "dapr.emptyDir" (dict "scope" . "size" .Values.volumeclaims.storageSize) }}
-      {{- end }}
       {{- include "dapr.identityVolumes" . | nindent 6 }}
       {{- with .Values.global.extraVolumes.placement }}
       {{- toYaml . | nindent 6 }}
       {{- end }}
-      {{- include "dapr.affinity" (dict "scope" . "app" "dapr-placement-server" "spread" .Values.ha "byPolicy" true) | nindent 6 }}
+      {{- include "dapr.affinity" (dict "scope" . "app" "dapr-placement-server" "spread" (or .Values.ha (gt (int .Values.peers) 1)) "byPolicy" true) | nindent 6 }}
       {{- include "dapr.spread" (dict "app" "dapr-placement-server" "replicas" .Values.replicas) | nindent 6 }}
       {{- include "dapr.scheduling" . | nindent 6 }}
   {{- with $claims }}
@@ -140,9 +133,10 @@ token for sentry.
       fieldPath: metadata.name
 {{ include "dapr.namespaceEnv" . }}
 {{ include "dapr.peerEnv" (dict "scope" . "component" "PLACEMENT" "service" "dapr-placement-server-peers" "port" .Values.ports.raftRPCPort) }}
+{{ include "dapr.leaseEnv" (dict "prefix" "DAPRCP_PLACEMENT" "actors" .Values.global.actors) }}
 {{- end -}}
 
-{{/* With HA, Raft's log is on a volume claim. dapr.claims keeps the existing ones when HA is turned on or off. */}}
+{{/* With HA, Raft's log is on a volume claim, and otherwise in memory. dapr.claims keeps the existing ones when HA is turned on or off. */}}
 {{- define "dapr.placementClaims" -}}
 {{- $own := .Values.volumeclaims -}}
 {{- $wanted := ternary (and .Values.ha (not .Values.cluster.forceInMemoryLog)) $own.enabled (kindIs "invalid" $own.enabled) -}}

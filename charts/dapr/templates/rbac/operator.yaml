@@ -5,7 +5,7 @@
 {{- $operator := $.V.dapr_operator }}
 {{- $watchdog := ne (toString $operator.watchInterval) "0" }}
 {{- $roots := not (has (toString (default "" $operator.evictBeforeRootEnds)) (list "" "0" "0s")) }}
-{{- $evicts := or $watchdog $roots $operator.restartStrandedSidecars }}
+{{- $evicts := or $watchdog $roots $operator.placementPort }}
 {{- $rules := dict "global" $global "secrets" (and (empty $operator.secretNamespaces) (not $global.hardened)) "watchdog" $watchdog "evicts" $evicts "reconciler" $operator.serviceReconciler.enabled }}
 {{- $_ := set $rules "upstreams" (include "dapr.mayBeUpstreams" (dict "global" $global "name" $operator.image.name)) }}
 {{ include "dapr.serviceAccount" (dict "scope" . "name" "operator") }}

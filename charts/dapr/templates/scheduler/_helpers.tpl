@@ -20,9 +20,6 @@ the port and the Services of placement then.
 {{- with include "dapr.drainLimit" .Values }}
 - "--placement-disseminate-drain-limit={{ . }}"
 {{- end }}
-{{- if .Values.global.actors.lease }}
-- "--placement-actor-lease"
-{{- end }}
 {{- /* Sidecars deactivate all actors when the address of the leader changes. This one never does, and it has only
 ready pods. */}}
 - "--placement-leader-address=dapr-placement-server-api.{{ .Release.Namespace }}.svc{{ .Values.global.dnsSuffix }}:50006"
@@ -128,6 +125,9 @@ set only if its value is not the default.
 {{ include "dapr.namespaceEnv" . }}
 {{- if eq .Values.implementation "rust" }}
 {{ include "dapr.peerEnv" (dict "scope" . "component" "SCHEDULER" "service" "dapr-scheduler-server-peers" "port" .Values.ports.etcdGRPCPeerPort) }}
+{{- if .Values.global.scheduler.placement.enabled }}
+{{ include "dapr.leaseEnv" (dict "prefix" "DAPRCP_SCHEDULER_PLACEMENT" "actors" .Values.global.actors) }}
+{{- end }}
 {{- end }}
 {{- /* The address that sidecars are told. A pod may have others, which only its own node reaches. */}}
 - name: DAPR_HOST_IP

@@ -116,7 +116,8 @@ fn our_scheduler_has_one_three_or_five_replicas_that_know_each_other() {
         let arguments = arguments(container(&objects, SCHEDULER));
         let peers = arguments.iter().find(|text| text.contains("=https://")).expect("the list of replicas");
         assert_eq!(peers.split(',').count(), count, "{peers}");
-        let has_budget = objects.keys().any(|(kind, _, _)| kind == "PodDisruptionBudget");
+        let has_budget =
+            objects.keys().any(|(kind, _, name)| kind == "PodDisruptionBudget" && name.contains(SCHEDULER));
         assert_eq!(has_budget, count > 1);
     }
 }
@@ -188,14 +189,6 @@ fn repair_format_and_namespace_quota_are_flags_only_if_changed_and_only_for_our_
 }
 
 #[test]
-fn one_value_turns_the_lease_on_wherever_actors_are_placed() {
-    let leases = |set: &str, workload| arguments_of(set, workload).iter().any(|text| text.ends_with("actor-lease"));
-    let (lease, in_scheduler) = ("global.actors.lease=true", "global.scheduler.placement.enabled=true");
-    assert_eq!([leases(DEFAULT, PLACEMENT), leases(lease, PLACEMENT), leases(lease, SCHEDULER)], [false, true, false]);
-    assert_eq!([leases(in_scheduler, SCHEDULER), leases(&format!("{lease},{in_scheduler}"), SCHEDULER)], [false, true]);
-}
-
-#[test]
 fn one_value_limits_drains_wherever_actors_are_placed() {
     let limit = |set: &str, workload| arguments_of(set, workload).into_iter().find(|text| text.contains("drain-limit"));
     let (value, in_scheduler) = ("global.actors.drainLimit=2m", "global.scheduler.placement.enabled=true");
@@ -246,7 +239,10 @@ fn anti_affinity_is_preferred_by_default_required_when_asked_and_honours_the_top
             assert_eq!(*rule, json!({ required: [term] }), "{ha} {workload}");
         }
     }
-    assert_eq!(pod(&render(&[]), PLACEMENT)["affinity"]["podAntiAffinity"], Value::Null);
+    assert_eq!(
+        pod(&render(&["--set=dapr_placement.replicas=1"]), PLACEMENT)["affinity"]["podAntiAffinity"],
+        Value::Null
+    );
 }
 
 #[test]

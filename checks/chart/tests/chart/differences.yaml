@@ -48,6 +48,23 @@
   path: /spec/template/spec/containers/dapr-placement-server/args/--initial-cluster
   why: as --id
 
+# An actor has one owner also when a node fails.
+- object: "*"
+  path: /spec/template/spec/containers/*/env/DAPRCP_*_LEASE*
+  why: the lease is on, and one value limits it for placement and for the sidecars
+- object: StatefulSet/dapr-placement-server
+  path: /spec/replicas
+  why: with the lease, a single replica on a silent node would stop all actors
+- object: StatefulSet/dapr-placement-server
+  path: /spec/template/spec/affinity/podAntiAffinity/*
+  why: the three replicas go to different zones
+- object: Role/dapr-operator
+  path: /rules/*/replica*/*/get
+  why: the operator evicts a stranded pod only if its controller replaces it
+- object: Role/dapr-operator
+  path: /rules/apps/daemonsets/*/get
+  why: as for ReplicaSets
+
 # Raft members find each other while DNS has outdated addresses.
 - object: StatefulSet/*
   path: /spec/template/spec/containers/*/env/DAPRCP_*_PEER_*

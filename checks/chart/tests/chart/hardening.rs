@@ -35,8 +35,8 @@ fn placement_has_no_token_of_the_api_server_unless_something_in_its_pod_may_need
 
 #[test]
 fn more_than_one_replica_has_a_budget_and_is_spread() {
-    assert_eq!(budgets(&render(&[])), ["dapr-scheduler-server-disruption-budget"]);
-    let objects = render(&["--set", "dapr_placement.ha=true,dapr_sentry.replicas=2"]);
+    assert_eq!(budgets(&render(&["--set=dapr_placement.replicas=1"])), ["dapr-scheduler-server-disruption-budget"]);
+    let objects = render(&["--set", "dapr_sentry.replicas=2"]);
     let expected =
         ["dapr-placement-server-disruption-budget", "dapr-scheduler-server-disruption-budget", "dapr-sentry-budget"];
     assert_eq!(budgets(&objects), expected);
@@ -166,9 +166,9 @@ fn rights_come_and_go_with_the_features_that_need_them() {
         ("services/delete", "dapr_operator.serviceReconciler.enabled=false", false),
         ("deployments/watch", "dapr_operator.serviceReconciler.enabled=false", false),
         ("secrets/get", "dapr_operator.secretNamespaces={a}", false),
-        ("pods/eviction/create", "dapr_operator.watchInterval=1m", true),
-        ("mutatingwebhookconfigurations/get", "dapr_operator.watchInterval=1m", true),
-        ("namespaces/get", "dapr_operator.watchInterval=1m", true),
+        ("pods/eviction/create", "global.actors.enabled=false", false),
+        ("mutatingwebhookconfigurations/get", "global.actors.enabled=false", false),
+        ("namespaces/get", "global.actors.enabled=false", false),
         ("pods/patch", "global.operator.watchdogCanPatchPodLabels=true", true),
         ("rollouts/watch", "global.argoRolloutServiceReconciler.enabled=true", true),
     ] {
@@ -176,15 +176,20 @@ fn rights_come_and_go_with_the_features_that_need_them() {
         assert_eq!(operator(set).contains(&right.to_owned()), present, "{right}: {set}");
     }
     // The watchdog looks for a ready injector, also without the reconciler.
-    let watchdog_alone = operator("dapr_operator.watchInterval=1m,dapr_operator.serviceReconciler.enabled=false");
+    let watchdog_alone = operator(
+        "dapr_operator.watchInterval=1m,dapr_operator.serviceReconciler.enabled=false,global.actors.enabled=false",
+    );
+    assert!(watchdog_alone.contains(&"pods/eviction/create".to_owned()), "{watchdog_alone:?}");
     assert!(watchdog_alone.contains(&"deployments/list".to_owned()), "{watchdog_alone:?}");
 }
 
 #[test]
 fn evictions_before_a_root_ends_need_no_right_to_change_a_workload_or_delete_a_pod() {
     let added = |value: &str| {
+        // With actors, the operator may evict pods anyway.
+        let off = "--set=global.actors.enabled=false";
         let (default, changed) =
-            (render(&[]), render(&["--set", &format!("dapr_operator.evictBeforeRootEnds={value}")]));
+            (render(&[off]), render(&[off, &format!("--set=dapr_operator.evictBeforeRootEnds={value}")]));
         let roles = [("ClusterRole", "dapr-operator-admin"), ("Role", "dapr-operator")];
         let added = roles.into_iter().flat_map(|(kind, name)| {
             let known = rights(&default, kind, name);

@@ -49,15 +49,16 @@ fn placement_is_held_if_it_cannot_roll_and_kept_until_the_scheduler_replaces_it(
         objects
     };
     let newer = "global.controlPlane.tag=1.19.1";
-    let cases: [(Objects, &[&str], Option<&str>); 13] = [
+    let cases: [(Objects, &[&str], Option<&str>); 14] = [
         (render_upstream("default.yaml"), &[], Some("--placement=replace --scheduler")),
         (render_upstream("default.yaml"), &["dapr_scheduler.implementation=upstream"], Some("--placement=replace")),
         (ours(HA), &[ON], Some("--placement=remove")),
         (render_upstream("scheduler-placement.yaml"), &[ON], Some("--placement=keep --scheduler")),
         (ours(ON), &[], Some("--placement=replace")),
         (ours(ON), &[ON, newer], None),
-        (ours("global.ha.enabled=false"), &[newer], Some("--placement=replace")),
-        (ours("global.ha.enabled=false"), &["global.logAsJson=true"], None),
+        (ours("dapr_placement.replicas=1"), &[newer], Some("--placement=replace")),
+        (ours("dapr_placement.replicas=1"), &["global.logAsJson=true"], None),
+        (ours("global.ha.enabled=false"), &[newer], None),
         (ours(HA), &[HA, newer], None),
         (interrupted, &[HA], Some("--placement=replace --scheduler")),
         (diverted(HA), &[HA], Some("--placement=keep")),
@@ -87,7 +88,8 @@ fn the_right_for_restricted_endpoints_is_granted_only_on_openshift_and_only_if_p
 #[test]
 fn only_the_first_hook_does_without_a_critical_priority_class_and_only_if_that_is_new() {
     let classes = |installed: &str, wanted: &str| {
-        let installed = render(&["--set", &format!("{REGISTRY},global.priorityClassName={installed}")]);
+        let installed =
+            render(&["--set", &format!("{REGISTRY},dapr_placement.replicas=1,global.priorityClassName={installed}")]);
         let values = ["global.controlPlane.tag=1.19.1", &format!("global.priorityClassName={wanted}")];
         let hooks = hooks(&installed, &definitions(), &values);
         let pod = |job| &object(&hooks, "Job", job)["spec"]["template"]["spec"];

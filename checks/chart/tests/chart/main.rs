@@ -29,6 +29,7 @@ mod monitoring;
 mod network;
 mod notes;
 mod objects;
+mod one_owner;
 mod platforms;
 mod render;
 mod scheduler_placement;

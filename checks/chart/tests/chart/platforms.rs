@@ -6,8 +6,7 @@ use crate::render::{WORKLOADS, object, pod, render};
 
 #[test]
 fn an_empty_dir_in_place_of_a_claim_is_limited_to_the_size_of_that_claim() {
-    let set = "global.emptyDirSizeLimit=64Mi,dapr_scheduler.cluster.inMemoryStorage=true,dapr_placement.ha=true,\
-               dapr_placement.volumeclaims.enabled=false";
+    let set = "global.emptyDirSizeLimit=64Mi,dapr_scheduler.cluster.inMemoryStorage=true";
     let objects = render(&["--set", set]);
     let empty_dirs = |workload| -> Value {
         let volumes = pod(&objects, workload)["volumes"].as_array().unwrap();
@@ -15,7 +14,6 @@ fn an_empty_dir_in_place_of_a_claim_is_limited_to_the_size_of_that_claim() {
     };
     let of_scheduler = json!([{ "medium": "Memory", "sizeLimit": "16Gi" }, { "sizeLimit": "64Mi" }]);
     assert_eq!(empty_dirs("dapr-scheduler-server"), of_scheduler);
-    assert_eq!(empty_dirs("dapr-placement-server"), json!([{ "sizeLimit": "1Gi" }]));
 }
 
 #[test]

@@ -1,13 +1,13 @@
 //! The checks about whether an actor could run on two hosts at once.
 //!
 //! One finds stranded sidecars, which have lost their connection to placement and may still run actors that have moved.
-//! The other reports on the actor lease, an optional feature that makes a sidecar stop its actors when placement falls
-//! silent.
+//! The others report on the lease, which makes a sidecar stop its actors when placement falls silent.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use literals::duration::GoDuration;
+use rules::sidecar::annotations::may_hang_after_lease;
 
 use super::facts::Facts;
 use super::sidecars::listed;
@@ -21,9 +21,12 @@ const STRANDED: &str = "dapr_operator_stranded_sidecars";
 const WITHDRAWN: &str = "dapr_placement_sidecars_with_withdrawn_lease";
 /// The minor versions of daprd with which the actor lease is tested.
 const TESTED: RangeInclusive<(u32, u32)> = (1, 18)..=(1, 19);
-/// The safe range of a sidecar's `--actors-disseminate-timeout`, after which its lease expires. With less, it stops its
-/// actors needlessly. With more, it may still run them when placement moves them to another host.
-const TIMERS: RangeInclusive<Duration> = Duration::from_secs(10)..=Duration::from_secs(30);
+/// The shortest safe `--actors-disseminate-timeout`, which is the duration of a sidecar's lease. With less, it stops
+/// its actors needlessly.
+const MIN_LEASE: Duration = Duration::from_secs(10);
+/// The default of `global.actors.maxLeaseDuration`.
+const MAX_LEASE: Duration = Duration::from_secs(30);
+const LINK: &str = "docs/placement.md#the-lease";
 
 /// Warns of the stranded sidecars in the operator's metrics. `None` if the operator does not look for stranded
 /// sidecars.
@@ -47,23 +50,59 @@ pub fn stranded(operator: &Service) -> Option<Verdict> {
     ))
 }
 
-/// Reports whether the actor lease is on, with advice about it. The status is always ok, so that a setup which passed
-/// `--strict` without this check still does. `None` unless this project's placement or scheduler places the actors.
+/// The name of a flag about placing actors in this service, which is placement or the scheduler.
+fn flag(service: &Service, name: &str) -> String {
+    if service.role == Role::Placement { format!("--{name}") } else { format!("--placement-{name}") }
+}
+
+fn is_turned_off(service: &Service) -> bool {
+    service.flag(&flag(service, "actor-lease")) == Some("false")
+}
+
+fn duration(text: &str) -> Option<Duration> {
+    text.parse::<GoDuration>().ok()?.to_std()
+}
+
+/// Reports whether the lease is on, and which pods it does not protect. `None` unless this project's placement or
+/// scheduler places the actors.
 pub fn lease(facts: &Facts) -> Option<Verdict> {
     let service = facts.placer()?;
-    let switch = if service.role == Role::Placement { "--actor-lease" } else { "--placement-actor-lease" };
-    let is_replicated = service.wanted >= Some(3);
-    if !service.has_switch(switch) {
-        let note = "global.actors.lease=true keeps actors from running twice when a node of placement fails";
-        return Some(Verdict::ok("off").noting(is_replicated.then_some(note)));
+    if is_turned_off(service) {
+        let message = "off, so actors can run on two hosts after a node has failed";
+        return Some(Verdict::warning(message, "remove the value global.actors.lease", LINK));
     }
-    let mut notes = Vec::new();
-    if !is_replicated {
-        notes.push("with a single replica, all actors stop if it stalls for 30 s".to_owned());
+    let is_single = service.wanted == Some(1);
+    let single = format!("all actors stop while the node of the only replica of {} is silent", service.role.name());
+    let fix = format!("set dapr_{}.replicas=3", service.role.name());
+    let verdict = match (service.has_switch(&flag(service, "actor-lease")), is_single) {
+        (true, false) => Verdict::ok("on"),
+        (true, true) => Verdict::warning(format!("on, so {single}"), fix, LINK),
+        (false, _) => {
+            Verdict::ok("off").noting(["an upgrade turns it on"]).noting(is_single.then(|| format!("then {single}")))
+        }
+    };
+    Some(verdict.noting(facts.pods.iter().flat_map(|pods| sidecar_notes(pods))).noting(withdrawal_note(service)))
+}
+
+/// Warns of sidecars whose lease is so long that they may still run actors when placement moves them. It also looks at
+/// a control plane without leases, because an upgrade turns them on. `None` if there are no such sidecars.
+pub fn long_leases(facts: &Facts) -> Option<Verdict> {
+    if facts.placer().is_some_and(is_turned_off) {
+        return None;
     }
-    notes.extend(facts.pods.iter().flat_map(|pods| sidecar_notes(pods)));
-    notes.extend(withdrawal_note(service));
-    Some(Verdict::ok("on").noting(notes))
+    let given = facts.placer().and_then(|service| duration(service.flag(&flag(service, "max-lease-duration"))?));
+    let max = given.unwrap_or(MAX_LEASE);
+    let pods: Vec<_> = facts.pods.iter().flatten().filter(|pod| lease_of(pod) > Some(max)).collect();
+    let longest = pods.iter().filter_map(|pod| lease_of(pod)).max()?.as_secs_f64().ceil();
+    let max = max.as_secs_f64();
+    let message = format!("dapr.io/actors-disseminate-timeout is above {max}s in {}", listed(&pods));
+    let fix = format!("set global.actors.maxLeaseDuration={longest}s, or restart these pods to give them {max}s");
+    Some(Verdict::warning(message, fix, LINK))
+}
+
+/// The duration of a sidecar's lease, if its pod sets one.
+fn lease_of(pod: &Pod) -> Option<Duration> {
+    duration(pod.container.as_ref()?.flag("--actors-disseminate-timeout")?)
 }
 
 /// A note if a replica has stopped giving leases to some sidecars, because their leases expired despite being renewed.
@@ -80,10 +119,6 @@ fn withdrawal_note(service: &Service) -> Option<String> {
 fn sidecar_notes(pods: &[Pod]) -> Vec<String> {
     let is_older = |pod: &Pod| pod.version().and_then(minor_version).is_some_and(|found| found < *TESTED.start());
     let is_tested = |tag: &str| !tag.contains("-rc") && minor_version(tag).is_some_and(|found| TESTED.contains(&found));
-    let has_odd_timer = |pod: &Pod| {
-        let timer = pod.container.as_ref().and_then(|sidecar| sidecar.flag("--actors-disseminate-timeout"));
-        timer.and_then(|text| text.parse::<GoDuration>().ok()?.to_std()).is_some_and(|time| !TIMERS.contains(&time))
-    };
     let note = |what: &str, concerns: &dyn Fn(&Pod) -> bool| {
         let found: Vec<_> = pods.iter().filter(|pod| pod.container.is_some() && concerns(pod)).collect();
         (!found.is_empty()).then(|| format!("{what} in {}", listed(&found)))
@@ -93,9 +128,10 @@ fn sidecar_notes(pods: &[Pod]) -> Vec<String> {
         note("the lease is not tested with the version of daprd", &|pod| {
             !is_older(pod) && !pod.version().is_some_and(is_tested)
         }),
-        note("dapr.io/actors-disseminate-timeout is not between 10s and 30s", &|pod| {
-            !is_older(pod) && has_odd_timer(pod)
+        note("daprd before 1.18.5 hangs at the end of its lease, until it is evicted,", &|pod| {
+            pod.version().is_some_and(is_tested) && may_hang_after_lease(pod.version())
         }),
+        note("dapr.io/actors-disseminate-timeout is below 10s", &|pod| lease_of(pod).is_some_and(|it| it < MIN_LEASE)),
     ];
     notes.into_iter().flatten().collect()
 }

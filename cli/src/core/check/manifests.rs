@@ -90,6 +90,7 @@ impl Manifests {
             ("manifests-namespaces", change.served_namespaces()),
             ("manifests-secret-reader", change.secret_reader()),
             ("manifests-jobs", change.jobs()),
+            ("manifests-placement", change.placement()),
             ("manifests-volumes", change.volumes(Role::Scheduler).or_else(|| change.volumes(Role::Placement))),
         ];
         let mut found: Vec<_> = rows.into_iter().filter_map(|(id, verdict)| Some((id, verdict?))).collect();
@@ -223,6 +224,15 @@ impl<'a> Change<'a> {
         let fix = format!("describe the existing claims in {values}");
         let differs = quantity::parse(old).ok() != quantity::parse(new).ok();
         differs.then(|| Verdict::failed(message, fix, "docs/gitops.md#argo-cd"))
+    }
+
+    /// Notes that the only replica of placement gets peers. They form a new cluster, which waits for all its members.
+    fn placement(&self) -> Option<Verdict> {
+        let (old, new) =
+            (self.facts.service(Role::Placement)?.wanted?, &self.to.workload(Role::Placement)?["spec"]["replicas"]);
+        let message = format!("placement goes from one replica to {new}, and actors stop if a new pod cannot start");
+        let fix = "make sure that the cluster has room for them, or set dapr_placement.replicas=1";
+        (old == 1 && new.as_u64() > Some(1)).then(|| Verdict::note(&message, fix, LINK))
     }
 
     /// Fails if the manifests replace upstream's scheduler with this project's, and change the number of replicas in

@@ -67,7 +67,7 @@ impl Row {
             "apps" | "sidecars-injected" | "sidecars-running" | "sidecar-versions" | "sidecar-patches" => &["apps"],
             "root" | "issuer" | "sidecar-roots" => &["certificates"],
             "resources" => &["resources"],
-            "placement-quorum" | "sidecars-stranded" | "actor-lease" => &["actors"],
+            "placement-quorum" | "sidecars-stranded" | "actor-lease" | "lease-duration" => &["actors"],
             "scheduler-quorum" | "room-for-jobs" => &["jobs"],
             _ => &["events"],
         };
@@ -178,6 +178,7 @@ impl Report {
         self.add("sidecar-roots", Verdict::of(&facts.pods, |pods| sidecars::roots(pods, facts)));
         self.add("sidecars-stranded", facts.service(Role::Operator).and_then(actors::stranded));
         self.add("actor-lease", actors::lease(facts));
+        self.add("lease-duration", actors::long_leases(facts));
         self.add("resources", Verdict::of(&facts.faulty_objects, |objects| sidecars::resources(objects)));
     }
 

@@ -200,12 +200,13 @@ impl Container {
         let anchors = variable("DAPR_TRUST_ANCHORS").and_then(|variable| variable.value.as_deref());
         let token =
             variable("DAPR_API_TOKEN").and_then(|variable| variable.value_from.as_ref()?.secret_key_ref.as_ref());
+        let command_line = container.command.iter().chain(&container.args).flatten();
         let metrics = if name == SIDECAR { "dapr-metrics" } else { "metrics" };
         let metrics = container.ports.iter().flatten().find(|port| port.name.as_deref() == Some(metrics));
         Self {
             name: name.clone(),
             version: container.image.as_deref().and_then(tag).map(Into::into),
-            arguments: container.command.iter().chain(&container.args).flatten().cloned().collect(),
+            arguments: variable_flags(container).chain(command_line.cloned()).collect(),
             anchors: Certificate::from_pem(anchors.unwrap_or_default().as_bytes()),
             trust_domain: variable("DAPR_CONTROLPLANE_TRUST_DOMAIN").and_then(|variable| variable.value.clone()),
             control_plane_namespace: variable("DAPR_CONTROLPLANE_NAMESPACE").and_then(|it| it.value.clone()),
@@ -253,6 +254,15 @@ impl Container {
     pub fn has_switch(&self, name: &str) -> bool {
         self.arguments.iter().any(|argument| matches!(argument.strip_prefix(name), Some("" | "=true")))
     }
+}
+
+/// The flags that a service of this project gets as variables: `DAPRCP_PLACEMENT_ACTOR_LEASE=true` is
+/// `--actor-lease=true`.
+fn variable_flags(container: &k8s::Container) -> impl Iterator<Item = String> {
+    container.env.iter().flatten().filter_map(|variable| {
+        let (_service, flag) = variable.name.strip_prefix("DAPRCP_")?.split_once('_')?;
+        Some(format!("--{}={}", flag.to_lowercase().replace('_', "-"), variable.value.as_ref()?))
+    })
 }
 
 /// Finds a container by its name, among both the regular and the init containers.

@@ -74,6 +74,11 @@ impl Service {
         self.replicas.iter().any(|replica| replica.pod.has_switch(name))
     }
 
+    /// The value of this flag in the first replica that has it.
+    pub fn flag(&self, name: &str) -> Option<&str> {
+        self.replicas.iter().find_map(|replica| replica.pod.container.as_ref()?.flag(name))
+    }
+
     pub fn ready(&self) -> usize {
         self.replicas.iter().filter(|replica| replica.pod.is_ready).count()
     }

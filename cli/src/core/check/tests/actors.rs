@@ -18,28 +18,57 @@ fn stranded_sidecars_are_named_if_the_operator_looks_for_them() {
     assert_rows(&Report::health(&facts), &["sidecars-stranded: Warning: in 1 pod (shop/cart-0)"]);
 }
 
+fn with_placement(flags: &[&str]) -> Facts {
+    let mut facts = Facts { pods: Ok(Vec::new()), ..healthy() };
+    each(&mut facts, Role::Placement, |replica| replica.pod = pod_with("p", "1.19.3", flags));
+    facts
+}
+
+fn status_of(facts: &Facts, id: &str) -> Option<Status> {
+    Report::health(facts).checks.into_iter().find(|row| row.id == id).map(|row| row.verdict.status)
+}
+
 #[test]
-fn the_lease_is_recommended_for_three_replicas_and_its_exceptions_are_named() {
-    let mut facts = healthy();
-    assert!(message_of(&facts, "actor-lease").unwrap().starts_with("off; note: global.actors.lease=true"));
-    of(&mut facts, Role::Placement).wanted = Some(1);
-    assert_eq!(message_of(&facts, "actor-lease").unwrap(), "off");
-    each(&mut facts, Role::Placement, |replica| replica.pod = pod_with("p", "1.19.0", &["--actor-lease"]));
+fn a_lease_that_is_turned_off_or_has_a_single_replica_is_a_warning() {
+    for (flags, replicas, status, words) in [
+        (&["--actor-lease=true"][..], 3, Status::Ok, "on"),
+        (&["--actor-lease=true"], 1, Status::Warning, "on, so all actors stop while the node of the only replica"),
+        (&["--actor-lease=false"], 3, Status::Warning, "off, so actors can run on two hosts"),
+        (&[], 1, Status::Ok, "off; note: an upgrade turns it on; note: then all actors stop"),
+    ] {
+        let mut facts = with_placement(flags);
+        of(&mut facts, Role::Placement).wanted = Some(replicas);
+        let message = message_of(&facts, "actor-lease").unwrap();
+        assert!(message.starts_with(words), "{message}");
+        assert_eq!(status_of(&facts, "actor-lease"), Some(status), "{message}");
+    }
+}
+
+#[test]
+fn the_pods_that_the_lease_does_not_protect_are_named() {
     let timer = "--actors-disseminate-timeout";
-    facts.pods = Ok(vec![
-        pod_with("good", "1.18.3", &[timer, "10s"]),
+    let pods = vec![
+        pod_with("good", "1.18.5", &[timer, "30s"]),
         pod_with("old", "1.17.5", &[]),
         pod_with("candidate", "1.18.0-rc.1", &[]),
+        pod_with("hanging", "1.18.4", &[]),
+        pod_with("hasty", "1.19.2", &[timer, "3s"]),
         pod_with("patient", "1.19.2", &[timer, "1m"]),
-    ]);
+    ];
+    let facts = |flags| Facts { pods: Ok(pods.clone()), ..with_placement(flags) };
     let expected = [
         "on",
-        "with a single replica, all actors stop if it stalls for 30 s",
         "daprd is too old for the lease in 1 pod (shop/old)",
         "the lease is not tested with the version of daprd in 1 pod (shop/candidate)",
-        "dapr.io/actors-disseminate-timeout is not between 10s and 30s in 1 pod (shop/patient)",
+        "daprd before 1.18.5 hangs at the end of its lease, until it is evicted, in 1 pod (shop/hanging)",
+        "dapr.io/actors-disseminate-timeout is below 10s in 1 pod (shop/hasty)",
     ];
-    assert_eq!(message_of(&facts, "actor-lease").unwrap(), expected.join("; note: "));
+    assert_eq!(message_of(&facts(&["--actor-lease"]), "actor-lease").unwrap(), expected.join("; note: "));
+    let named = "dapr.io/actors-disseminate-timeout is above 30s in 1 pod (shop/patient)";
+    assert_eq!(message_of(&facts(&[]), "lease-duration").unwrap(), named, "an upgrade turns the lease on");
+    for flags in [&["--max-lease-duration=60s"], &["--actor-lease=false"]] {
+        assert_eq!(message_of(&facts(flags), "lease-duration"), None);
+    }
 }
 
 #[test]
