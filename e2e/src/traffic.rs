@@ -82,14 +82,14 @@ impl Traffic {
     /// Waits until calls of each kind succeed, and everything arrives again.
     pub async fn recovers(&self) -> Result<()> {
         let event = self.events.last().context("there was no fault")?;
-        self.works(!event.fault.bounds().needs_restart()).await.with_context(|| format!("after {}", event.what))
+        self.works().await.with_context(|| format!("after {}", event.what))
     }
 
     /// The same without a fault whose times the manual gives.
-    pub async fn works(&self, with_actors: bool) -> Result<()> {
+    pub async fn works(&self) -> Result<()> {
         let since = now();
-        self.caller.succeeds(|kind| with_actors || kind != timeline::ACTOR).await?;
-        try_join_all(self.apps.iter().map(|app| app.gets_everything_after(since, with_actors))).await.map(drop)
+        self.caller.succeeds().await?;
+        try_join_all(self.apps.iter().map(|app| app.gets_everything_after(since, true))).await.map(drop)
     }
 
     /// Ends the calls. Fails if the applications saw anything that the manual does not allow.
@@ -102,9 +102,7 @@ impl Traffic {
         let (ended, mut calls) = (now(), self.caller.stop().await?);
         let may_forget = self.events.iter().any(|event| event.fault.bounds().forgets_new_jobs);
         calls.extend(self.new_jobs.stop(may_forget).await?);
-        if !self.events.iter().any(|event| event.fault.bounds().needs_restart()) {
-            try_join_all(self.apps.iter().map(JobApp::finish_workflow)).await?;
-        }
+        try_join_all(self.apps.iter().map(JobApp::finish_workflow)).await?;
         try_join_all(self.apps.iter().map(JobApp::keeps_its_jobs)).await?;
         let series = try_join_all(self.apps.iter().map(JobApp::series)).await?.concat();
         Ok(Timeline { began: self.began, ended, rate: RATE, events: self.events, calls, series })

@@ -35,6 +35,8 @@ type Options struct {
 	Placement, Schedulers []string
 	// In PEM.
 	TrustAnchors string
+	// As in History.
+	ReplicasWithTable int
 }
 
 // Fleet is the hosts of a trial, and the callers of their actors.
@@ -67,10 +69,7 @@ func (a Actor) path(rest string) string {
 func Start(planned *plan.Fleet, options Options) *Fleet {
 	turns, err := os.Create(filepath.Join(options.Logs, "turns.log"))
 	bed.Must(err)
-	history := History{Releases: map[string]string{}, ChangeAllowance: changeAllowance, Hold: hold}
-	if planned.HasLease {
-		history.Hold = leasedHold
-	}
+	history := History{Releases: map[string]string{}, ChangeAllowance: changeAllowance, ReplicasWithTable: options.ReplicasWithTable}
 	if slices.Contains(planned.Releases(), "1.17") {
 		history.ChangeAllowance = changeAllowance117
 	}

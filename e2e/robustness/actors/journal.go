@@ -75,8 +75,8 @@ type History struct {
 	Releases map[string]string
 	// How long the manual lets actors wait for any change of these hosts.
 	ChangeAllowance time.Duration
-	// How long placement keeps a host that has not come back after the loss of its replica.
-	Hold time.Duration
+	// Placement forgets its tables if this many replicas restart together. It is 0 if they are on volumes.
+	ReplicasWithTable int
 }
 
 // journal records the history, and writes each turn to a file when it ends.
@@ -122,7 +122,7 @@ func (j *journal) read() (copied History) {
 	j.update(func(h *History) {
 		copied = History{
 			h.Start, time.Now(), slices.Clone(h.Turns), slices.Clone(h.Events), slices.Clone(h.Disturbances),
-			maps.Clone(h.Releases), h.ChangeAllowance, h.Hold,
+			maps.Clone(h.Releases), h.ChangeAllowance, h.ReplicasWithTable,
 		}
 	})
 	for index := range copied.Turns {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"robustness/plan"
@@ -86,17 +87,21 @@ func (h History) Waits(app plan.App) (all []Wait) {
 func (h History) disturbancesOf(app plan.App) []Disturbance {
 	all := slices.DeleteFunc(slices.Clone(h.Disturbances), func(d Disturbance) bool { return app == plan.Neighbour && !d.IsGlobal })
 	for _, e := range h.Events {
-		// The hosts of a lost replica that do not come back leave the table in a later round. With the lease, those
-		// of sidecars that have none leave after the usual hold.
+		// The hosts of a lost replica that do not come back leave the table in a later round, depending on whether
+		// they have a lease.
 		if app != plan.Neighbour && e.Host == "" {
-			for _, held := range slices.Compact([]time.Duration{hold, h.Hold}) {
+			for _, held := range []time.Duration{hold, leasedHold} {
 				all = append(all, Disturbance{At: e.At.Add(held), Allowance: streamsGoneAfter + h.ChangeAllowance})
 			}
 		}
 		// A host that ends before it has left a lost replica for another one is held.
 		if app != plan.Neighbour && (e.Kind == plan.Leave || e.Kind == plan.Crash) &&
 			h.happened("", e.At.Add(-streamsGoneAfter), e.At, plan.Stop, plan.Kill) {
-			all = append(all, Disturbance{At: e.At, Allowance: h.Hold + streamsGoneAfter + h.ChangeAllowance})
+			all = append(all, Disturbance{At: e.At, Allowance: leasedHold + streamsGoneAfter + h.ChangeAllowance})
+		}
+		// A silent host is held, which delays only the actors of its own app.
+		if app != plan.Neighbour && (e.Kind == plan.CutOff || e.Kind == plan.Suspended) && strings.HasPrefix(e.Host, app.ID) {
+			all = append(all, Disturbance{At: e.At, Allowance: leasedHold + streamsGoneAfter + h.ChangeAllowance})
 		}
 	}
 	for _, turn := range h.Turns {

@@ -91,6 +91,15 @@ func TestAHangingDeactivationExcusesWaitsBeyondTheLimitOnlyIfPlacementWasNotTold
 	}
 }
 
+func TestASilentHostExcusesOnlyTheWaitsOfItsOwnApp(t *testing.T) {
+	history := History{Events: []Event{{at(9), plan.CutOff, "reports-1"}}}
+	for app, expected := range map[plan.App]int{plan.Reports: 1, plan.Carts: 0, plan.Neighbour: 0} {
+		if found := history.disturbancesOf(app); len(found) != expected {
+			t.Errorf("%v: found %v", app, found)
+		}
+	}
+}
+
 func TestAnOverlapPassesOnlyIfTheEventsShowAListedCase(t *testing.T) {
 	slowDeactivation := turn("a", 10, 200, false)
 	slowDeactivation.What = deactivation
@@ -118,6 +127,9 @@ func TestAnOverlapPassesOnlyIfTheEventsShowAListedCase(t *testing.T) {
 		"1.18 after two changes":        {turn("a", 10, 200, false), 20, []Event{join, join}, "1.18", false},
 		"a deactivation after SIGTERM":  {slowDeactivation, 20, []Event{stop}, "1.18", true},
 		"another host stops":            {slowDeactivation, 20, []Event{{at(9), plan.Leave, "c"}}, "1.18", false},
+		"its node is cut off":           {turn("a", 10, 200, false), 20, []Event{{at(12), plan.CutOff, "a"}}, "1.18", false},
+		"its replica is suspended":      {turn("a", 10, 200, false), 50, []Event{{at(12), plan.Suspended, ""}}, "1.18", false},
+		"its sidecar is suspended":      {turn("a", 10, 200, false), 20, []Event{{at(12), plan.Suspended, "a"}}, "1.18", true},
 		"a type is given up":            {turn("a", 10, 200, false), 20, []Event{{at(12), plan.Unhealthy, "a"}}, "1.18", false},
 		"and a replica is lost as well": {turn("a", 10, 200, false), 20, []Event{{at(12), plan.Unhealthy, "a"}, kill}, "1.18", true},
 	} {

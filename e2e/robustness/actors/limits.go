@@ -18,6 +18,8 @@ const (
 	hold, leasedHold = 30 * time.Second, 60 * time.Second
 	// A hold begins up to this long after the loss.
 	streamsGoneAfter = 6 * time.Second
+	// A replica that has restarted without its log is a voter again after this time.
+	rejoin = 10 * time.Second
 	// daprd gives up its actor types at most this long after its app has begun to fail the health checks.
 	unhealthyAfter = 3 * time.Second
 	// daprd 1.16 stays blocked if it needs 15 s for a table. Three turns of this length in a row can take that long.
@@ -64,7 +66,17 @@ func (h History) excuse(old Turn, o Overlap) string {
 	}
 	lostReplica := func(from, until time.Time) bool { return h.happened("", from, until, plan.Stop, plan.Kill) }
 	is116 := h.Releases[old.Host] == "1.16"
+	restarts := 0
+	for _, e := range h.Events {
+		if e.Host == "" && e.At.After(drainBegan.Add(-rejoin)) && e.At.Before(moved) && (e.Kind == plan.Stop || e.Kind == plan.Kill) {
+			restarts++
+		}
+	}
 	switch {
+	case h.happened(old.Host, h.Start, moved, plan.Suspended):
+		return "a sidecar that was suspended"
+	case old.isLong() && h.ReplicasWithTable > 0 && restarts >= h.ReplicasWithTable:
+		return "a long call while most replicas lost their memory"
 	case moved.Sub(drainBegan) > drainLimit:
 		return "a drain beyond the limit"
 	case lostReplica(drainBegan.Add(-time.Second), moved.Add(-hold)):

@@ -29,6 +29,8 @@ type Options struct {
 	Flags    []string
 	// The scheduler gets this setting as a variable, because former releases refuse the flag.
 	OneReplicaPerSidecar bool
+	// Placement keeps its Raft log in memory, and does not use its volume.
+	IsLogInMemory bool
 	// The folder for the replicas' logs.
 	Logs string
 }
@@ -94,7 +96,10 @@ func (r *Replica) flagsAmong(all []*Replica) []string {
 	}
 	flags := []string{"--id=" + r.Name, "--listen-address=" + r.IP(), "--port=" + sidecarPort}
 	if r.options.Service == "placement" {
-		return append(flags, "--initial-cluster="+members("%s=%s:8201"), "--raft-logstore-path="+r.Volume.Path+"/raft")
+		if !r.options.IsLogInMemory {
+			flags = append(flags, "--raft-logstore-path="+r.Volume.Path+"/raft")
+		}
+		return append(flags, "--initial-cluster="+members("%s=%s:8201"))
 	}
 	return append(flags, "--etcd-initial-cluster="+members("%s=http://%s:2380"), "--etcd-data-dir="+r.Volume.Path)
 }

@@ -86,6 +86,29 @@ func Cut(from, to []*Replica) (heal func()) {
 	return func() { run(remove.String(), "ip", "-batch", "-") }
 }
 
+// Isolate silently drops the packets between these nodes and all others, also those that ServeAsService forwards. They
+// still reach each other, and this process still reaches their other ports.
+func Isolate(nodes []Node) (heal func()) {
+	var add, remove strings.Builder
+	last := lastPriority.Add(3)
+	rule := func(priority int32, format string, values ...any) {
+		fmt.Fprintf(&add, "rule add priority %d %s\n", priority, fmt.Sprintf(format, values...))
+		fmt.Fprintf(&remove, "rule delete priority %d\n", priority)
+	}
+	for _, n := range nodes {
+		rule(last-2, "iif lo to %s ipproto tcp sport %s blackhole", n.IP(), servicePort)
+		rule(last-2, "iif lo to %s ipproto tcp dport %s blackhole", n.IP(), sidecarPort)
+		rule(last-1, "iif lo to %s lookup main", n.IP())
+		for _, sender := range nodes {
+			rule(last-1, "iif %s to %s lookup main", sender.Name, n.IP())
+		}
+		rule(last, "to %s blackhole", n.IP())
+		rule(last, "iif %s blackhole", n.Name)
+	}
+	run(add.String(), "ip", "-batch", "-")
+	return func() { run(remove.String(), "ip", "-batch", "-") }
+}
+
 // Dial returns a connection to the port for sidecars, which soon notices that the replica is back.
 func (r *Replica) Dial() *grpc.ClientConn {
 	pause := backoff.Config{BaseDelay: 300 * time.Millisecond, Multiplier: 1, MaxDelay: time.Second}

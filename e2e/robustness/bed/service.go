@@ -7,8 +7,11 @@ import (
 	"net/http"
 )
 
-// ServiceAddress is where ServeAsService listens.
-const ServiceAddress = RouterIP + ":50006"
+const (
+	servicePort = "50006"
+	// ServiceAddress is where ServeAsService listens.
+	ServiceAddress = RouterIP + ":" + servicePort
+)
 
 // ServeAsService leads each connection to the sidecars' port of any ready replica, as a Service of Kubernetes does.
 func ServeAsService(replicas []*Replica) {

@@ -31,6 +31,23 @@ const (
 	SlowDeactivation Kind = "slow deactivations"
 )
 
+// The kinds of failures of a node.
+const (
+	// CutOff silently drops the packets between a node and all others. Its hosts are still called.
+	CutOff Kind = "a node is cut off"
+	// Suspended stops the processes of a node without closing their connections.
+	Suspended Kind = "a node is suspended"
+)
+
+// Failure is the only failure of a node in a plan. That node has a replica, hosts, or both.
+type Failure struct {
+	Kind    Kind
+	At, For time.Duration
+	// The roles of its replicas, as in a Fault.
+	Roles []int
+	Hosts []Host
+}
+
 // SlowKinds make turns slow, and change no host.
 var SlowKinds = []Kind{LongCalls, LongReminders, LongTimers, SlowDeactivation}
 
@@ -68,15 +85,19 @@ type Change struct {
 
 // Fleet is the hosts of a plan, and their changes.
 type Fleet struct {
-	HasLease bool
+	// Placement has its log on volumes, as with HA. By default the chart keeps it in memory.
+	HasClaims bool
 	// The drain settings that the app Reports sends, as members of the JSON object of /dapr/config.
 	Drain   string
 	Hosts   []Host
 	Changes []Change
+	// It is nil if all processes can always reach each other.
+	Failure *Failure
 }
 
 var (
 	releases = []string{"1.16", "1.17", "1.18", "1.19"}
+	leased   = releases[2:]
 	drains   = []string{
 		``,
 		`"drainRebalancedActors": false`,
@@ -87,19 +108,28 @@ var (
 	}
 )
 
-// ForActors returns a plan in which real sidecars host actors, and all processes can always reach each other.
+// ForActors returns a plan in which real sidecars host actors. A node fails in every third seed.
 func ForActors(seed uint64) Plan {
 	d := &draft{Rand: rand.New(rand.NewPCG(seed, 1))}
 	d.replicas = pick(d, 1, 3, 3)
-	f := &fleetDraft{draft: d, Fleet: &Fleet{HasLease: d.IntN(4) == 0, Drain: pick(d, drains...)}, releases: releases}
-	if d.IntN(4) > 0 {
-		f.releases = []string{pick(d, releases...)}
+	f := &fleetDraft{draft: d, Fleet: &Fleet{HasClaims: d.IntN(4) == 0, Drain: pick(d, drains...)}, releases: releases}
+	apps, hasFailure := []App{Reports, Reports, Carts, Neighbour}, seed%3 == 0
+	if hasFailure {
+		// Older sidecars have no lease, and only the operator's eviction stops their actors.
+		d.replicas, f.releases, apps = 3, leased, append(apps, Reports, Carts)
 	}
-	for _, app := range []App{Reports, Reports, Carts, Neighbour} {
+	if d.IntN(4) > 0 {
+		f.releases = []string{pick(d, f.releases...)}
+	}
+	for _, app := range apps {
 		f.Hosts = append(f.Hosts, f.newHost(app))
 	}
-	for at := 1.0; at < 60; at += d.between(10, 30) {
-		f.addBurst(at)
+	if hasFailure {
+		f.addFailure()
+	} else {
+		for at := 1.0; at < 60; at += d.between(10, 30) {
+			f.addBurst(at)
+		}
 	}
 	slices.SortStableFunc(f.Changes, func(a, b Change) int { return cmp.Compare(a.At, b.At) })
 	service := pick(d, "placement", "placement", "scheduler")
@@ -129,9 +159,37 @@ func (f *fleetDraft) hostsOf(app App) []Host {
 	return slices.DeleteFunc(slices.Clone(f.running), func(h Host) bool { return h.App != app })
 }
 
+func inSeconds(count float64) time.Duration { return time.Duration(count * float64(time.Second)) }
+
 func (f *fleetDraft) change(kind Kind, at, length float64, host, joining Host) {
-	const second = float64(time.Second)
-	f.Changes = append(f.Changes, Change{kind, time.Duration(at * second), time.Duration(length * second), host, joining})
+	f.Changes = append(f.Changes, Change{kind, inSeconds(at), inSeconds(length), host, joining})
+}
+
+// addFailure lets a node fail, usually for longer than a hold, and changes hosts on the other nodes meanwhile.
+func (f *fleetDraft) addFailure() {
+	at, length := f.between(4, 8), pick(f.draft, f.between(3, 40), f.between(40, 70), f.between(70, 100), f.between(70, 100))
+	f.Failure = &Failure{Kind: pick(f.draft, CutOff, CutOff, Suspended), At: inSeconds(at), For: inSeconds(length)}
+	apps := pick(f.draft, nil, []App{Reports}, []App{Reports}, []App{Reports, Carts})
+	if apps == nil || f.IntN(2) == 0 {
+		f.Failure.Roles = []int{f.IntN(f.replicas)}
+	}
+	for _, app := range apps {
+		f.Failure.Hosts = append(f.Failure.Hosts, pick(f.draft, f.hostsOf(app)...))
+	}
+	f.running = slices.DeleteFunc(f.running, func(h Host) bool { return slices.Contains(f.Failure.Hosts, h) })
+	if f.IntN(2) == 0 {
+		f.change(LongCalls, at+f.between(-3, 30), f.between(3, 20), Host{}, Host{})
+	}
+	// A table is on its way at about the time of the failure.
+	if f.IntN(2) == 0 {
+		f.change(Join, at-f.between(0, 3), 0, Host{}, f.newHost(Reports))
+	}
+	// All sound hosts of the other app are replaced, so its actors depend on a new host.
+	old, replaced := f.hostsOf(Carts), at+f.between(8, 30)
+	f.change(Join, replaced, 0, Host{}, f.newHost(Carts))
+	for _, host := range old {
+		f.change(Leave, replaced+f.between(3, 6), 0, host, Host{})
+	}
 }
 
 // addBurst usually begins something slow, and then adds up to three changes within the next seconds.
@@ -197,14 +255,18 @@ func (h Host) String() string {
 
 func (f *Fleet) title() string {
 	title := ", daprd " + strings.Join(f.Releases(), " and ")
-	if f.HasLease {
-		title += ", lease"
+	if f.Failure != nil {
+		title += ", " + string(f.Failure.Kind)
 	}
 	return title
 }
 
 func (f *Fleet) schedule() string {
-	text := fmt.Sprintf("  drain settings {%s}; hosts %v:\n", f.Drain, f.Hosts)
+	text := fmt.Sprintf("  drain settings {%s}; claims: %t; hosts %v:\n", f.Drain, f.HasClaims, f.Hosts)
+	if n := f.Failure; n != nil {
+		text += fmt.Sprintf("    at %4.1f s for %4.1f s: %s with the replicas %v and the hosts %v\n",
+			n.At.Seconds(), n.For.Seconds(), n.Kind, n.Roles, n.Hosts)
+	}
 	for _, c := range f.Changes {
 		text += fmt.Sprintf("    at %4.1f s for %4.1f s: %s%v%v\n", c.At.Seconds(), c.For.Seconds(), c.Kind, c.Host, c.New)
 	}

@@ -1,7 +1,6 @@
 package trial
 
 import (
-	"fmt"
 	"slices"
 	"time"
 
@@ -40,12 +39,11 @@ func RunActors(p plan.Plan, programs []string, sidecars, folder string) Result {
 // startControlPlane starts the service that places actors, and a scheduler if that is another one. It notes their addresses.
 func startControlPlane(p plan.Plan, programs []string, sidecars *actors.Options) *trial {
 	options := bed.Options{Service: p.Service, Replicas: p.Replicas, Prefix: "r", Programs: programs, Logs: sidecars.Logs}
-	flags := []string{fmt.Sprint("--actor-lease=", p.Fleet.HasLease)}
+	var flags []string
 	if p.Service == "scheduler" {
-		flags = []string{
-			"--placement-enabled", "--placement-port=" + placementPort, "--placement-leader-address=" + bed.ServiceAddress,
-			fmt.Sprint("--placement-actor-lease=", p.Fleet.HasLease),
-		}
+		flags = []string{"--placement-enabled", "--placement-port=" + placementPort, "--placement-leader-address=" + bed.ServiceAddress}
+	} else if !p.Fleet.HasClaims || p.Replicas == 1 {
+		options.IsLogInMemory, sidecars.ReplicasWithTable = true, p.Replicas/2+1
 	}
 	options.Flags, options.OneReplicaPerSidecar = slices.Concat(bed.MTLSFlags, flags), p.HasOneReplicaPerSidecar
 	t := newTrial(bed.Start(options), options.Logs)
@@ -81,6 +79,17 @@ func (t *trial) playAndJudgeActors(p plan.Plan, fleet *actors.Fleet) {
 			time.Sleep(change.At)
 			fleet.Apply(change)
 			t.update(func() { t.result.Landed[change.Kind]++ })
+		})
+	}
+	if failure := p.Fleet.Failure; failure != nil {
+		steps = append(steps, func() {
+			time.Sleep(failure.At)
+			var replicas []*bed.Replica
+			for _, role := range failure.Roles {
+				replicas = append(replicas, t.leaderFirst()[role])
+			}
+			fleet.Fail(*failure, replicas)
+			t.update(func() { t.result.Landed[failure.Kind]++ })
 		})
 	}
 	sideBySide(steps, func(step func()) { step() })

@@ -16,11 +16,10 @@ import (
 
 // play causes the faults of an episode, and returns when all have ended.
 func (t *trial) play(episode plan.Episode) {
-	first := append(t.those(func(s bed.Status) bool { return s.Leads }), t.replicas[0])[:1]
+	cast := t.leaderFirst()
 	if episode.Story == plan.RestoredAfterGrowth {
-		first = t.replicas[:1]
+		cast = t.replicas
 	}
-	cast := slices.Concat(first, t.others(first))
 	log.Printf("EPISODE %s with the roles %v", episode.Story, cast)
 	if !t.isResized {
 		t.takeSnapshots(t.replicas...)
@@ -36,6 +35,12 @@ func (t *trial) play(episode plan.Episode) {
 		f.cause()
 		log.Printf("FAULT %s of %v ends", f.Kind, f.targets)
 	})
+}
+
+// leaderFirst returns the replicas in the order of their roles.
+func (t *trial) leaderFirst() []*bed.Replica {
+	first := append(t.those(func(s bed.Status) bool { return s.Leads }), t.replicas[0])[:1]
+	return slices.Concat(first, t.others(first))
 }
 
 func sideBySide[T any](all []T, work func(T)) {

@@ -61,13 +61,10 @@ promises! {
     "nodes" {
         /// Outside of this code: Kubernetes waits 50 s for a node, and looks every 5 s. daprd's last attempt to connect
         /// through a Service then takes 20 s, and the next one follows after a second.
+        /// The hold of a host with a lease, 60 s, ends within that time.
         STILL_IN_SERVICES = 50_000 + 5_000 + 20_000 + 1_000,
-            "The silent node has no replica of placement, or you use HA and `tcpKeepalive`.",
+            "The silent node has a host of actors, or a replica of placement.",
             "Calls of actors wait or fail for";
-        /// Outside of this code: daprd sends placement no keepalives.
-        UNTIL_RESTART = 7_200_000,
-            "The silent node has a replica of placement, and you use the default values.",
-            "Unless you restart them, the sidecars of that replica keep their old table for";
         /// Outside of this code: a sidecar sends requests there until it has a new list of schedulers. For that it
         /// needs DNS and a Service, which lead to the silent node for the time above.
         OUTDATED_LIST = STILL_IN_SERVICES.ms,
@@ -155,13 +152,10 @@ pub enum Fault {
     },
     /// For 20 s.
     SidecarSuspended,
-    NodeDrained {
-        has_only_placement: bool,
-    },
-    /// `strands_sidecars`: it has a replica of placement, whose sidecars have no short keepalives.
+    NodeDrained,
+    /// Sidecars have a lease, or short keepalives.
     NodeSilent {
         has_dns: bool,
-        strands_sidecars: bool,
     },
     /// With `oneReplicaPerSidecar` before or afterwards, pods of the scheduler are replaced one by one.
     OwnSchedulerRolled,
@@ -175,6 +169,8 @@ pub enum Fault {
     },
     /// An upgrade from an earlier release of this control plane, or to other values.
     UpgradedFromOurs,
+    /// The same, while placement goes from or to a single replica.
+    UpgradedAndResized,
     /// An upgrade from this project's 1.18.3.
     UpgradedFromFirst,
     /// An upgrade from upstream.
@@ -245,16 +241,12 @@ impl Fault {
                 Bounds { actors: moving(with_1_17), actors_fail: HOST_STOPS, ..UNNOTICED }
             }
             Self::SidecarSuspended => Bounds { actors: SUSPENDED, ..UNNOTICED },
-            Self::NodeDrained { has_only_placement } => {
-                let actors = if has_only_placement { ONLY_REPLICA } else { NOTHING };
-                Bounds { actors, actors_fail: HOST_STOPS, deliveries: FOLLOWER_LOST, ..UNNOTICED }
-            }
-            Self::NodeSilent { has_dns, strands_sidecars } => {
-                let actors = if strands_sidecars { UNTIL_RESTART } else { STILL_IN_SERVICES };
+            Self::NodeDrained => Bounds { actors_fail: HOST_STOPS, deliveries: FOLLOWER_LOST, ..UNNOTICED },
+            Self::NodeSilent { has_dns } => {
                 let invocations_fail = if has_dns { WITHOUT_DNS } else { NOTHING };
                 Bounds {
-                    actors,
-                    actors_fail: actors,
+                    actors: STILL_IN_SERVICES,
+                    actors_fail: STILL_IN_SERVICES,
                     invocations_fail,
                     lists: OUTDATED_LIST,
                     new_jobs_fail: OUTDATED_LIST,
@@ -265,12 +257,13 @@ impl Fault {
             Self::OwnSchedulerLost => without_jobs(OWN_LOST),
             Self::OwnSchedulerCutOff => Bounds { deliveries: OWN_CUT_OFF, ..silent(OWN_CUT_OFF) },
             Self::OwnSchedulerSilent { has_dns } => {
-                let with_all = Self::NodeSilent { has_dns, strands_sidecars: false }.bounds();
+                let with_all = Self::NodeSilent { has_dns }.bounds();
                 Bounds { deliveries: OWN_SILENT, lists: NOTHING, ..with_all }
             }
             Self::UpgradedFromOurs => {
                 Bounds { actors: ACTORS_MOVE, oldest_actors: ACTORS_OF_1_16, ..without_jobs(SCHEDULER_UPGRADED) }
             }
+            Self::UpgradedAndResized => Bounds { actors: ONLY_REPLICA, ..Self::UpgradedFromOurs.bounds() },
             Self::UpgradedFromFirst => Bounds { pauses: 2, ..Self::UpgradedFromOurs.bounds() },
             Self::Upgraded { with_1_17 } => Bounds { actors: moving(with_1_17), ..exchanged },
             Self::RolledBack { scheduler_places } => {
@@ -281,13 +274,6 @@ impl Fault {
                 Bounds { actors: WITHOUT_HOOKS, actors_fail: WITHOUT_HOOKS, forgets_new_jobs: goes_back, ..exchanged }
             }
         }
-    }
-}
-
-impl Bounds {
-    /// Whether actors only work again in new pods.
-    pub fn needs_restart(&self) -> bool {
-        self.actors == UNTIL_RESTART
     }
 }
 
@@ -305,12 +291,7 @@ impl Promise {
     }
 
     fn time(self) -> String {
-        const HOUR: i64 = 3_600_000;
-        if self.ms % HOUR == 0 {
-            format!("{} h", self.ms / HOUR)
-        } else {
-            format!("{} s", std::time::Duration::from_millis(self.ms.unsigned_abs()).as_secs_f32())
-        }
+        format!("{} s", std::time::Duration::from_millis(self.ms.unsigned_abs()).as_secs_f32())
     }
 }
 

@@ -56,21 +56,20 @@ impl Caller {
         let single = async || self.ask("POST", "/call/payment-service").await.map(Some);
         wait_for("payment-service answers", RECOVERY_TIMEOUT, single).await?;
         self.start(RATE).await?;
-        self.succeeds(|_| true).await
+        self.succeeds().await
     }
 
-    /// Waits until the calls of each of these kinds work, and no earlier one still hangs.
-    pub async fn succeeds(&self, is_wanted: impl Fn(&str) -> bool) -> Result<()> {
+    /// Waits until the calls of each kind work, and no earlier one still hangs.
+    pub async fn succeeds(&self) -> Result<()> {
         let mut before = self.tallies().await?;
         wait_for("calls succeed", RECOVERY_TIMEOUT, async || {
             let (asked, tallies) = (now(), self.tallies().await?);
-            let mut wanted = tallies.iter().filter(|(kind, _)| is_wanted(kind));
-            let failing = wanted.clone().find(|(kind, tally)| tally.failed().count() > before[*kind].failed().count());
+            let failing = tallies.iter().find(|(kind, tally)| tally.failed().count() > before[*kind].failed().count());
             if let Some((kind, tally)) = failing {
                 before.clone_from(&tallies);
                 anyhow::bail!("{kind}: {:?}", tally.failed().last());
             }
-            wanted.try_for_each(|(kind, tally)| {
+            tallies.iter().try_for_each(|(kind, tally)| {
                 ensure!(tally.calls >= before[kind].calls + IN_A_ROW, "{kind}: {:?}", tally.troubled.last());
                 ensure!(tally.running.values().all(|began| asked - began < 1_000), "{kind} calls hang");
                 Ok(())

@@ -234,7 +234,7 @@ fn judge_calls(event: &Event, kind: &str, calls: &[&Call]) -> Vec<VerdictLine> {
 mod tests {
     use super::*;
 
-    const SILENT: Fault = Fault::NodeSilent { has_dns: false, strands_sidecars: false };
+    const SILENT: Fault = Fault::NodeSilent { has_dns: false };
 
     /// Lasts 200 s. The fault is at 10 s, and a harmless one follows at 150 s.
     fn timeline(fault: Fault) -> Timeline {
@@ -258,8 +258,8 @@ mod tests {
             (SILENT, ACTOR, 9_000, false),
             (SILENT, INVOCATION, 11_000, false),
             (SILENT, "state", 11_000, false),
-            (Fault::NodeSilent { has_dns: true, strands_sidecars: false }, INVOCATION, 149_000, true),
-            (Fault::NodeSilent { has_dns: true, strands_sidecars: false }, INVOCATION, 151_000, false),
+            (Fault::NodeSilent { has_dns: true }, INVOCATION, 149_000, true),
+            (Fault::NodeSilent { has_dns: true }, INVOCATION, 151_000, false),
             (Fault::SchedulerLeaderLost, NEW_JOB, 11_000, true),
             (Fault::SchedulerRolled, NEW_JOB, 10_000, false),
         ] {

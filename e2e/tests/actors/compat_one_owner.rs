@@ -1,4 +1,5 @@
-//! With the lease, no actor runs in two places while a replica of placement is silent. The pods have no sysctls.
+//! With default values, no actor runs in two places while a replica of placement is silent. Pods whose sidecar hangs or
+//! has no lease are evicted.
 //!
 //! The hosts run on the control-plane node, which stays. Those with daprd 1.18 call their actors themselves and record
 //! each turn. Those with the placement client of 1.19 record for how long each actor is active.
@@ -20,18 +21,21 @@ use e2e::suite::needs::{NEW_INSTALLATION, Needs};
 use e2e::traffic::timeline::now;
 use e2e::trial::{Trial, holds_for, with_namespace};
 use programs::progress::say;
-use programs::upstream::{V1_18, V1_18_3};
+use programs::upstream::{V1_17, V1_18, V1_18_3};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
 e2e::tests! {
-    LEASED.with(&[HangingSidecar]).about(&[Operator, Placement]) => [
+    DEFAULTS.with(&[HangingSidecar]).about(&[Operator, Placement]) => [
         a_sidecar_that_hangs_at_the_end_of_its_lease_is_evicted,
     ],
-    LEASED.with(&[Daprd, PlacementHost]).about(&[Operator, Placement]) => [one_owner],
+    DEFAULTS.with(&[AllSidecars]).about(&[Operator, Placement]) => [
+        a_sidecar_without_a_lease_is_evicted_after_its_actors_have_moved,
+    ],
+    DEFAULTS.with(&[Daprd, PlacementHost]).about(&[Operator, Placement]) => [one_owner],
 }
 
-const LEASED: Needs = NEW_INSTALLATION.values(with_the_lease).timed().in_series("lease");
+const DEFAULTS: Needs = NEW_INSTALLATION.chart_defaults().values(patient_kubelet).timed().in_series("lease");
 const TIMEOUT: Duration = Duration::from_mins(3);
 /// Within this time the operator evicts a stranded sidecar.
 const STRANDED: Duration = Duration::from_mins(2);
@@ -42,13 +46,9 @@ const NAMED: Duration = Duration::from_mins(1);
 const REAL_HOSTS: usize = 4;
 const PLACEMENT_PORT: u16 = 50005;
 
-fn with_the_lease() -> Value {
-    json!({
-        "global": { "actors": { "lease": true } },
-        "dapr_operator": { "restartStrandedSidecars": true },
-        // Otherwise the kubelet would end the suspension.
-        "dapr_placement": { "livenessProbe": { "failureThreshold": 100 } },
-    })
+/// Otherwise the kubelet would end the suspension of a replica.
+fn patient_kubelet() -> Value {
+    json!({ "dapr_placement": { "livenessProbe": { "failureThreshold": 100 } } })
 }
 
 /// A replica on a worker, and the hosts with daprd whose streams it carries.
@@ -146,16 +146,35 @@ fn is_named(trial: &Trial, stage: &Stage, pod: &str) -> Result<Option<()>> {
     Ok((!events.trim().is_empty()).then_some(()))
 }
 
-/// The victim's hosts stay without placement. The operator names their pods, their actors move, and they are evicted.
-async fn hosts_are_stranded(trial: &Trial, stage: &Stage, victim: &Victim) -> Result<()> {
+/// The victim's hosts stay without placement. The operator names their pods, and their actors move. Returns how many
+/// of these pods are left when an eviction would be over.
+async fn hosts_are_stranded(trial: &Trial, stage: &Stage, victim: &Victim) -> Result<usize> {
     let (began, until, stranded) = (now(), Instant::now() + STRANDED, victim.hosts.first().context("a host")?);
     wait_for("an Event names the stranded sidecar", NAMED, async || is_named(trial, stage, stranded)).await?;
     say(format!("an Event named {stranded} after {} ms", now() - began));
     actors_move(stage, victim, began).await?;
     holds_for(until - Instant::now(), async || had_one_owner(stage, victim, began).await).await?;
-    let pods = trial.access.pod_names(stage.namespace(), HOSTS).await?;
-    ensure!(pods.iter().all(|pod| !victim.hosts.contains(pod)), "the operator has not evicted all of {pods:?}");
-    Ok(())
+    pods_left(trial, stage, victim).await
+}
+
+async fn pods_left(trial: &Trial, stage: &Stage, victim: &Victim) -> Result<usize> {
+    Ok(trial.access.pod_names(stage.namespace(), HOSTS).await?.iter().filter(|pod| victim.hosts.contains(*pod)).count())
+}
+
+async fn hosts_are_evicted(trial: &Trial, stage: &Stage, victim: &Victim) -> Result<()> {
+    wait_for("all stranded pods are evicted", TIMEOUT, async || {
+        Ok((pods_left(trial, stage, victim).await? == 0).then_some(()))
+    })
+    .await
+}
+
+/// Waits until each of the victim's hosts has connected to one of `replicas` since this millisecond, and returns when.
+async fn hosts_connect(trial: &Trial, victim: &Victim, replicas: &[String], since: i64) -> Result<i64> {
+    wait_for("the hosts connect again", TIMEOUT, async || {
+        let carriers = carriers(trial, replicas, Some(since))?;
+        Ok(victim.addresses.iter().all(|address| carriers.contains_key(address)).then(now))
+    })
+    .await
 }
 
 /// The victim's hosts give up their silent streams, connect to other replicas, and run actors again in the same pods.
@@ -163,11 +182,7 @@ async fn hosts_reconnect(trial: &Trial, stage: &Stage, victim: &Victim) -> Resul
     let began = now();
     let mut others = trial.access.pod_names(NAMESPACE, PLACEMENT).await?;
     others.retain(|replica| *replica != victim.pod);
-    let reconnected = wait_for("the hosts connect to other replicas", TIMEOUT, async || {
-        let carriers = carriers(trial, &others, Some(began))?;
-        Ok(victim.addresses.iter().all(|address| carriers.contains_key(address)).then(now))
-    })
-    .await?;
+    let reconnected = hosts_connect(trial, victim, &others, began).await?;
     say(format!("{} hosts had reconnected after {} ms", victim.hosts.len(), reconnected - began));
     wait_for("each of them runs actors again", TIMEOUT, async || {
         let turns = stage.turns_read_by(|pod| !victim.hosts.contains(pod)).await?;
@@ -198,8 +213,11 @@ async fn one_owner() -> Result<()> {
         let victim = prepare(trial, &mut stage).await?;
         say(format!("{:?} reach no replica", victim.hosts));
         let partition = nodes.block(CONTROL_PLANE, &victim.addresses, PLACEMENT_PORT)?;
-        hosts_are_stranded(trial, &stage, &victim).await?;
+        let left = hosts_are_stranded(trial, &stage, &victim).await?;
+        ensure!(left == victim.hosts.len(), "a pod was evicted, although its sidecar neither hangs nor runs actors");
+        let (healed, all) = (now(), trial.access.pod_names(NAMESPACE, PLACEMENT).await?);
         drop(partition);
+        hosts_connect(trial, &victim, &all, healed).await?;
 
         let victim = prepare(trial, &mut stage).await?;
         say(format!("{} is cut off", victim.node));
@@ -230,7 +248,28 @@ async fn a_sidecar_that_hangs_at_the_end_of_its_lease_is_evicted() -> Result<()>
         trial.cluster.kubectl(&[&["cordon"], &WORKERS[..]].concat())?;
         let mut stage = Stage::of_hosts(&trial.cluster, &trial.access, (&V1_18_3, Load::TEST), REAL_HOSTS).await?;
         let victim = prepare(trial, &mut stage).await?;
-        while_suspended(&stage, &victim, hosts_are_stranded(trial, &stage, &victim)).await?;
+        while_suspended(&stage, &victim, async {
+            let left = hosts_are_stranded(trial, &stage, &victim).await?;
+            ensure!(left < victim.hosts.len(), "none of {:?} was evicted in time", victim.hosts);
+            hosts_are_evicted(trial, &stage, &victim).await
+        })
+        .await?;
+        trial.cluster.kubectl(&[&["uncordon"], &WORKERS[..]].concat())?;
+        stage.remove().await
+    })
+    .await
+}
+
+/// daprd 1.17 does not notice that its replica is silent, and goes on running its actors.
+async fn a_sidecar_without_a_lease_is_evicted_after_its_actors_have_moved() -> Result<()> {
+    with_namespace("unleased-sidecar", async |trial| {
+        trial.cluster.kubectl(&[&["cordon"], &WORKERS[..]].concat())?;
+        let mut stage = Stage::of_hosts(&trial.cluster, &trial.access, (&V1_17, Load::TEST), REAL_HOSTS).await?;
+        let victim = prepare(trial, &mut stage).await?;
+        let began = Instant::now();
+        while_suspended(&stage, &victim, hosts_are_evicted(trial, &stage, &victim)).await?;
+        say(format!("{} pods were evicted after {:.0?}", victim.hosts.len(), began.elapsed()));
+        ensure!(began.elapsed() <= STRANDED, "that is too late");
         trial.cluster.kubectl(&[&["uncordon"], &WORKERS[..]].concat())?;
         stage.remove().await
     })

@@ -37,8 +37,9 @@ const HOSTS: usize = 6;
 const REMINDERS: u64 = 500;
 
 async fn switch(access: &Access, cluster: &Cluster, enabled: bool) -> Result<()> {
-    let placement = json!({ "placement": { "enabled": enabled } });
-    compat::change_values(&json!({ "dapr": { "global": { "scheduler": placement } } })).await?;
+    let global = json!({ "scheduler": { "placement": { "enabled": enabled } } });
+    compat::change_values(&json!({ "dapr": { "global": global, "dapr_scheduler": { "oneReplicaPerSidecar": true } } }))
+        .await?;
     compat::control_plane_is_rolled_out(cluster)?;
     let sets = cluster.kubectl(&["get", "statefulsets", "--namespace", NAMESPACE, "--output=name"])?;
     ensure!(sets.contains(PLACEMENT) != enabled, "the value is {enabled}, and the StatefulSets are {sets}");
@@ -129,10 +130,11 @@ async fn waited_only_for_the_switch(hosts: &PlacementHosts, until: &str) -> Resu
     FIRST_ENDPOINT.allows(&format!("until {until}, actors waited"), hosts.longest_wait().await?)
 }
 
-/// `early` has hosts from before the switch, which may stay with the protocol of placement.
+/// `early` has hosts from before the switch, most of which have no job stream to the replica that they ask first.
 async fn survives(early: &Trial, late: &Trial, stage: &Stage) -> Result<()> {
     let (access, cluster) = (&late.access, &late.cluster);
-    let early = PlacementHosts::start(early, 2).await?;
+    switch(access, cluster, false).await?;
+    let early = PlacementHosts::start(early, HOSTS).await?;
     stage.scale(2).await?;
     stage.wait_for_hosts(2).await?;
     stage.start_calls().await?;
@@ -140,6 +142,7 @@ async fn survives(early: &Trial, late: &Trial, stage: &Stage) -> Result<()> {
 
     switch(access, cluster, true).await?;
     waited_only_for_the_switch(&early, "the scheduler placed them").await?;
+    use_protocol(&early.settled().await?, "scheduler")?;
     stage.scale(3).await?;
     let hosts = PlacementHosts::start(late, HOSTS).await?;
     use_protocol(&hosts.settled().await?, "scheduler")?;

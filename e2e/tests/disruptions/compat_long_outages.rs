@@ -58,18 +58,13 @@ async fn restarts_by_pod(trial: &Trial) -> Result<BTreeMap<String, i32>> {
 /// `outage` returns when it has ended.
 async fn survives(recovery: Duration, outage: impl AsyncFnOnce(&Trial) -> Result<()>) -> Result<()> {
     with_kept_namespace(SERIES, async |trial| {
-        let has_keepalives =
-            |pod: &Pod| pod.spec.iter().flat_map(|spec| &spec.security_context).any(|it| it.sysctls.is_some());
-        if !app_pods(trial).await?.iter().all(has_keepalives) {
-            compat::restart_applications(&trial.access, &trial.cluster).await?;
-        }
         let plain = App::new("without-actors").replicas(2);
         let (traffic, _) = tokio::try_join!(Traffic::of_all_sidecars(trial), trial.deploy(&plain))?;
         let before = restarts_by_pod(trial).await?;
         outage(trial).await?;
         say("the outage has ended");
         let ended = Instant::now();
-        let (old, new) = tokio::join!(async { traffic.works(true).await.map(|()| ended.elapsed()) }, async {
+        let (old, new) = tokio::join!(async { traffic.works().await.map(|()| ended.elapsed()) }, async {
             trial.deploy(&App::new("newcomer")).await.map(|_| ended.elapsed())
         },);
         let after = restarts_by_pod(trial).await?;

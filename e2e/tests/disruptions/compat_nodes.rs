@@ -1,6 +1,6 @@
 //! Nodes fail while applications call actors, run workflows and get jobs.
 //!
-//! Every node has a replica of the scheduler and a host of actors. The callers run on the control-plane node.
+//! Every node has a replica of placement and of the scheduler, and a host of actors. The callers run on the control-plane node.
 
 use std::time::Duration;
 
@@ -8,11 +8,13 @@ use anyhow::{Context, Result, ensure};
 use cluster::access::Access;
 use cluster::nodes::{self, CONTROL_PLANE, WORKERS};
 use cluster::{Cluster, control_plane, wait_for};
-use e2e::compat::replicas::{self, PLACEMENT, SCHEDULER};
+use e2e::compat::app_group::RELEASES;
+use e2e::compat::replicas::{self, SCHEDULER};
 use e2e::compat::{self, control_plane_is_rolled_out};
 use e2e::traffic::Traffic;
 use e2e::traffic::bounds::Fault;
 use e2e::traffic::calls::Caller;
+use e2e::traffic::jobs::JobApp;
 use e2e::traffic::timeline::now;
 use e2e::trial::{Sidecar, Trial, with_namespace};
 use programs::progress::say;
@@ -98,9 +100,8 @@ async fn recovers_without(trial: &Trial, traffic: &Traffic, worker: &str) -> Res
     traffic.recovers().await
 }
 
-/// The worker must have no replica of placement.
 async fn cut_off(trial: &Trial, traffic: &mut Traffic, worker: &str) -> Result<()> {
-    let fault = Fault::NodeSilent { has_dns: has_dns_server(&trial.cluster, worker)?, strands_sidecars: false };
+    let fault = Fault::NodeSilent { has_dns: has_dns_server(&trial.cluster, worker)? };
     let partition =
         traffic.cause(fault, "a worker is cut off", async { trial.cluster.nodes()?.cut_off(worker) }).await?;
     recovers_without(trial, traffic, worker).await?;
@@ -124,28 +125,21 @@ async fn lose_power(trial: &Trial, traffic: &mut Traffic, worker: &str, fault: i
     traffic.recovers().await
 }
 
-/// The only replica of placement is on the first worker, and the drain moves it to the second.
+/// Only the sidecars with a lease recover from a silent node by themselves. The drain comes last, because it leaves two
+/// replicas of placement on one node.
 async fn workers_are_drained_cut_off_and_stopped_with_default_values() -> Result<()> {
     with_namespace("nodes-default", async |trial| {
-        let (cluster, [first, second]) = (&trial.cluster, WORKERS);
-        cluster.kubectl(&["cordon", CONTROL_PLANE, second])?;
-        replicas::replace(&trial.access, PLACEMENT, &format!("{PLACEMENT}-0")).await?;
-        cluster.kubectl(&["uncordon", CONTROL_PLANE, second])?;
-        spread_applications(cluster)?;
-        let mut traffic = Traffic::of_all_sidecars(trial).await?;
-        cluster.kubectl(&["cordon", CONTROL_PLANE])?;
-        let fault = Fault::NodeDrained { has_only_placement: true };
-        traffic.through(fault, "a worker is drained", drain(trial, first)).await?;
-        cluster.kubectl(&["uncordon", CONTROL_PLANE])?;
-        ensure!(addresses_on(cluster, second)?.len() == 2, "placement has not moved to {second}");
+        let [first, second] = WORKERS;
+        spread_applications(&trial.cluster)?;
+        for worker in WORKERS {
+            ensure!(addresses_on(&trial.cluster, worker)?.len() == 2, "the replicas are not spread over the nodes");
+        }
+        let [.., newest] = RELEASES;
+        let mut traffic = Traffic::begin(trial, vec![JobApp::with_actors(trial, newest).await?]).await?;
         cut_off(trial, &mut traffic, first).await?;
-        lose_power(trial, &mut traffic, second, |has_dns| Fault::NodeSilent { has_dns, strands_sidecars: true })
-            .await?;
-        traffic.end().await?;
-        // As the manual says.
-        cluster.kubectl(&["rollout", "restart", "deploy/order-processor", "--namespace", NAMESPACE])?;
-        applications_are_rolled_out(cluster)?;
-        Caller::of(trial.access.clone()).await?.works().await
+        lose_power(trial, &mut traffic, second, |has_dns| Fault::NodeSilent { has_dns }).await?;
+        traffic.through(Fault::NodeDrained, "a worker is drained", drain(trial, first)).await?;
+        traffic.end().await
     })
     .await
 }
@@ -158,10 +152,8 @@ async fn a_worker_is_drained_and_one_is_stopped_with_ha_and_short_keepalives() -
     with_namespace("nodes-production", async |trial| {
         spread_applications(&trial.cluster)?;
         let mut traffic = Traffic::of_all_sidecars(trial).await?;
-        let fault = Fault::NodeDrained { has_only_placement: false };
-        traffic.through(fault, "a worker is drained", drain(trial, WORKERS[0])).await?;
-        let fault = |has_dns| Fault::NodeSilent { has_dns, strands_sidecars: false };
-        lose_power(trial, &mut traffic, WORKERS[1], fault).await?;
+        traffic.through(Fault::NodeDrained, "a worker is drained", drain(trial, WORKERS[0])).await?;
+        lose_power(trial, &mut traffic, WORKERS[1], |has_dns| Fault::NodeSilent { has_dns }).await?;
         let sidecars = traffic.sidecars();
         let switch = worker_with_own_scheduler(trial, &sidecars);
         let worker = traffic.through(Fault::OwnSchedulerRolled, "each sidecar gets one scheduler", switch).await?;

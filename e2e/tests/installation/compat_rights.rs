@@ -35,6 +35,13 @@ const RARE: &[&str] = &[
     "dapr-injector configurations/get",
     // Only if a pod asks before its watch has delivered it.
     "dapr-sentry pods/get",
+    // Only for the eviction of a stranded sidecar.
+    "dapr-operator daemonsets/get",
+    "dapr-operator mutatingwebhookconfigurations/get",
+    "dapr-operator namespaces/get",
+    "dapr-operator pods/eviction/create",
+    "dapr-operator replicasets/get",
+    "dapr-operator replicationcontrollers/get",
     // For a scheduler that places actors.
     "dapr-scheduler pods/list",
     "dapr-scheduler pods/watch",

@@ -18,9 +18,9 @@ e2e::tests! {
 /// Each story once, and further slow elections and restores, also of placement. Release 76402e02 fails most from 10 on.
 const SEEDS: &str = "0..15,27,55,72";
 
-/// Long calls, reminders and deactivations with each release of the sidecar, in placement and in the scheduler. With
-/// release 76402e02, each of them runs actors twice.
-const ACTOR_SEEDS: &str = "1,681964414,681964424,681964430";
+/// Long calls, reminders and deactivations with each release of the sidecar, in placement and in the scheduler, and
+/// nodes that fail. In the last two, release d72941c6 runs actors twice.
+const ACTOR_SEEDS: &str = "1,681964414,681964424,681964430,12,132";
 
 fn the_scheduler_and_placement_recover_from_overlapping_faults() -> Result<()> {
     check(&Cache::of_user()?, &["-seeds", SEEDS, "-parallel", "6"])

@@ -12,6 +12,7 @@ use cluster::control_plane::METRICS_PORT;
 use cluster::control_plane::helm::{NAMESPACE as SYSTEM, RELEASE, SCHEDULER_VARIABLE, WAIT, sidecar_values};
 use cluster::control_plane::installation::load_control_plane;
 use cluster::options::{ControlPlane, Up};
+use cluster::scrape::Scrape;
 use cluster::{Cluster, stuck, wait_for};
 use e2e::compat;
 use e2e::compat::app_group::RELEASES;
@@ -19,6 +20,7 @@ use e2e::compat::argocd;
 use e2e::compat::bundle::Bundle;
 use e2e::compat::interruptions::{Interruptions, observe_during};
 use e2e::compat::placement_hosts::PlacementHosts;
+use e2e::compat::replicas::{self, PLACEMENT};
 use e2e::compat::values_file;
 use e2e::traffic::Traffic;
 use e2e::traffic::bounds::{CONVERSION, Fault};
@@ -166,6 +168,23 @@ async fn has_the_defaults_of_an_upgrade(trial: &Trial) -> Result<()> {
     Ok(())
 }
 
+/// Fails unless placement has this many replicas, and sidecars have a lease from them.
+async fn placement_grants_leases(trial: &Trial, replicas: usize) -> Result<()> {
+    let pods = replicas::voters(&trial.access, PLACEMENT, replicas).await?;
+    ensure!(compat::replicas(&trial.cluster, &format!("statefulset/{PLACEMENT}"))? == replicas);
+    wait_for("a sidecar has a lease", Duration::from_mins(1), async || {
+        for pod in &pods {
+            let port = Port { namespace: SYSTEM, pod, number: METRICS_PORT };
+            let metrics = Scrape::of(&trial.access.ask(port, "GET", "/metrics", None).await?.body);
+            if metrics.sum("dapr_placement_leased_sidecars") > Some(0.0) {
+                return Ok(Some(()));
+            }
+        }
+        Ok(None)
+    })
+    .await
+}
+
 /// Fails unless every pod runs the program of the former release with this commit, or else that of the working tree.
 ///
 /// Both may have the same version, so a former release has its commit as its tag. A tag does not prove what is in the
@@ -304,6 +323,7 @@ impl Installed {
         let with_1_17 = self.control_plane == ControlPlane::Upstream117;
         match change {
             _ if self.commit == former::FIRST => Fault::UpgradedFromFirst,
+            _ if self.control_plane == ControlPlane::Ours && self.is_synced && !self.ha => Fault::UpgradedAndResized,
             _ if self.control_plane == ControlPlane::Ours => Fault::UpgradedFromOurs,
             _ if self.is_synced => Fault::WithoutHooks { goes_back: change == Change::Rollback },
             Change::Rollback => Fault::RolledBack { scheduler_places: self.scheduler_places },
@@ -342,6 +362,9 @@ impl Installed {
         };
         for &change in changes {
             self.changes_under_load(trial, change, values, &jobs).await.with_context(|| format!("{change:?}"))?;
+            if matches!(change, Change::ReuseValues | Change::Values) && !self.scheduler_places {
+                placement_grants_leases(trial, if self.ha || self.is_synced { 3 } else { 1 }).await?;
+            }
         }
         if self.commit == former::FIRST {
             placement_has_noticed_the_diversion(&trial.cluster)?;
@@ -543,7 +566,8 @@ async fn upstreams_1_17_is_replaced_under_load_and_comes_back() -> Result<()> {
 }
 
 async fn argo_cd_replaces_the_latest_release_under_load_and_goes_back() -> Result<()> {
-    replace(Installed { is_synced: true, ..Installed::former(former::LATEST) }, Change::VALUES_AND_BACK).await
+    let installed = Installed { is_synced: true, ha: false, ..Installed::former(former::LATEST) };
+    replace(installed, Change::VALUES_AND_BACK).await
 }
 
 /// The way back would apply the CRDs of 1.18, which drop the fields of 1.19.
