@@ -8,6 +8,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use parking_lot::Mutex;
 use raft::Leadership;
+use runtime::log_limiter::LogLimiter;
 
 use crate::core::{
     Destination, Job, JobRecord, JobView, Jobs, MAX_INLINE, RequestId, Selection, Sizes, Spec, UploadId, may_repeat,
@@ -37,6 +38,8 @@ pub struct JobStore {
     /// The uploads (contents of large jobs, written in parts) whose requests are still running on this replica.
     uploads: Arc<Mutex<HashSet<UploadId>>>,
     request: Option<RequestId>,
+    /// Limits log lines by namespace.
+    log: Arc<LogLimiter<String>>,
 }
 
 /// A guard that keeps the parts of an upload from being discarded as unused.
@@ -50,7 +53,7 @@ impl Drop for Uploading<'_> {
 
 impl JobStore {
     pub fn new(replica: Replica, hub: HubHandle, limits: Limits) -> Self {
-        Self { replica, hub, limits, uploads: Arc::default(), request: None }
+        Self { replica, hub, limits, uploads: Arc::default(), request: None, log: LogLimiter::strict().into() }
     }
 
     /// Returns a handle whose writes carry the id `request`, so that retries of that request change each job at most
@@ -154,6 +157,17 @@ impl JobStore {
         Ok(self.hub.sidecars_reconnect() && self.get(&new.key).await?.is_some_and(|job| may_repeat(new, &job.spec)))
     }
 
+    /// The record that removes the job with this key, if upstream would have deleted it by now, so that its app may use
+    /// the name again.
+    pub async fn removal_if_kept_for_retries(&self, key: Arc<str>) -> Result<Option<JobRecord>, Refusal> {
+        let now = self.now();
+        self.search(move |jobs| {
+            let kept = jobs.get(&key).filter(|job| job.spec.plan.is_kept_for_retries(&job.progress, now));
+            Ok(kept.map(|job| JobRecord::Settle { key, trigger: job.trigger(), progress: None }))
+        })
+        .await
+    }
+
     /// Lists the selected jobs in the order of their keys, passing each with its whole content through `convert`. Fails
     /// if they are too large to hold in memory.
     pub async fn list<T: Send + 'static>(
@@ -214,6 +228,7 @@ impl JobStore {
         if let Some(request) = self.request {
             records = records.into_iter().map(|record| record.once(request)).collect();
         }
+        self.skip_backlogs(&mut records);
         let size = |record: &JobRecord| record.spec().map_or(0, |spec| spec.content.len());
         records.iter().try_for_each(|record| self.limits.check_job(size(record)))?;
         self.raise_format_for(records.iter().filter_map(JobRecord::spec).map(|spec| spec.size()).sum()).await;
@@ -230,6 +245,21 @@ impl JobStore {
             }
         }
         self.hub.write(&records).await
+    }
+
+    fn skip_backlogs(&self, records: &mut [JobRecord]) {
+        let now = self.now();
+        for record in records {
+            if record.skip_backlog(now)
+                && let Some(left_out) = self.log.next(record.namespace().into())
+            {
+                tracing::info!(
+                    key = record.key(),
+                    left_out,
+                    "job skips its ticks from before it was scheduled or restored"
+                );
+            }
+        }
     }
 
     /// Tries to raise the store from format 1 if `size` bytes of new jobs are too many for one log entry, or would fill

@@ -20,7 +20,6 @@ mod wal;
 use std::fs::{File, TryLockError};
 use std::path::Path;
 
-use jiff::Timestamp;
 use prost::Message as _;
 use proto::scheduler::v1::StoredCounter;
 
@@ -59,7 +58,7 @@ impl UpstreamJobs {
 }
 
 /// Reads all jobs from an etcd data folder, which is the parent of `member`.
-pub fn read(folder: &Path, now: Timestamp) -> Result<UpstreamJobs, Error> {
+pub fn read(folder: &Path) -> Result<UpstreamJobs, Error> {
     let EtcdStore { mut keys, term, index, .. } = load(folder)?;
     let jobs = keys.split_off(&b"dapr/jobs/"[..]);
     let mut found = UpstreamJobs { records: Vec::new(), unusable: Vec::new(), term, index };
@@ -67,7 +66,7 @@ pub fn read(folder: &Path, now: Timestamp) -> Result<UpstreamJobs, Error> {
         let Some(key) = key.strip_prefix(b"dapr/jobs/") else { break };
         let counter = keys.remove(&[&b"dapr/counters/"[..], key].concat());
         let key = String::from_utf8_lossy(key);
-        match record(&key, &entry.value, counter.as_ref().map(|counter| &*counter.value), now) {
+        match record(&key, &entry.value, counter.as_ref().map(|counter| &*counter.value)) {
             Ok(record) => found.records.extend(record),
             Err(reason) => found.unusable.push((key.into_owned(), reason)),
         }
@@ -95,10 +94,10 @@ fn load(folder: &Path) -> Result<EtcdStore, Error> {
 }
 
 /// Converts upstream's records of a job and of its counter to a `Put`. `None` if the job has no ticks left.
-fn record(key: &str, job: &[u8], counter: Option<&[u8]>, now: Timestamp) -> Result<Option<JobRecord>, Unusable> {
+fn record(key: &str, job: &[u8], counter: Option<&[u8]>) -> Result<Option<JobRecord>, Unusable> {
     let counter = counter.map(StoredCounter::decode).transpose()?;
     let job = UpstreamJob::read(key, job)?;
-    let Some(progress) = job.progress(counter.as_ref(), now) else { return Ok(None) };
+    let Some(progress) = job.progress(counter.as_ref()) else { return Ok(None) };
     let (spec, progress) = (job.spec.into(), Some(progress));
     Ok(Some(JobRecord::Put { spec, progress, existing: Existing::Keep, request: None }))
 }

@@ -41,8 +41,8 @@ pub struct Job {
     pub actor: Option<String>,
     pub name: String,
     pub schedule: Option<String>,
-    /// The time of the next tick that is not finished yet. `None` if the schedule cannot be parsed, or has no further
-    /// tick.
+    /// The time of the next tick that is not finished yet, or of the attempt that the job waits for. `None` if the
+    /// schedule cannot be parsed, or has no further tick.
     pub due: Option<Timestamp>,
     pub late: bool,
     /// Whether `due` is too early to judge lateness by. daprd dates the steps of a workflow back to the workflow's
@@ -50,6 +50,8 @@ pub struct Job {
     pub is_backdated: bool,
     pub finished_ticks: u32,
     pub failed_attempts: u32,
+    /// Whether the job has no failure policy, has failed four times, and waits for a further attempt at `due`.
+    pub waits: bool,
 }
 
 #[derive(Debug, Default, Serialize)]
@@ -134,11 +136,12 @@ impl Job {
         };
         let counter = counter.and_then(|counter| StoredCounter::decode(counter).ok());
         let counter = counter.filter(|counter| counter.job_partition_id == stored.partition_id).unwrap_or_default();
-        let after = |last| Schedule::parse(request.schedule.as_ref()?).ok()?.next(last, last);
+        let after = |last| Schedule::parse(request.schedule.as_ref()?).ok()?.next(last);
         let due = match (counter.last_trigger, stored.begin?) {
             (Some(last), _) | (None, Begin::Start(last)) => after(time(last)),
             (None, Begin::DueTime(first)) => Some(time(first)),
         };
+        let due = counter.next_attempt.map(time).or(due);
         let name = key.strip_prefix(&prefix).unwrap_or(key);
         let is_step = actor.as_ref().is_some_and(|actor| actor.starts_with(INTERNAL))
             && (name == "run-activity" || name.starts_with("new-event"));
@@ -155,6 +158,7 @@ impl Job {
             is_backdated,
             finished_ticks: counter.count,
             failed_attempts: counter.attempts,
+            waits: counter.next_attempt.is_some(),
         })
     }
 
@@ -183,6 +187,7 @@ impl Job {
             Some(_) if self.is_backdated => "due".into(),
             Some(due) if self.late => Cell::toned(format!("{} late", span(now.duration_since(due))), Tone::Bad),
             Some(due) if due <= now => "now".into(),
+            Some(due) if self.waits => Cell::toned(format!("retry {}", when(due, now)), Tone::Warning),
             Some(due) => when(due, now).into(),
         };
         let failed = self.failed_attempts;
@@ -273,7 +278,9 @@ mod tests {
         let job = Some(StoredRequest { schedule: schedule.map(Into::into), metadata, ..StoredRequest::default() });
         let job = StoredJob { partition_id: 7, begin: Some(begin), expiration: None, job };
         let counter = counter.map(|(job_partition_id, last)| {
-            let counter = StoredCounter { job_partition_id, count: 3, last_trigger: Some(ago(last)), attempts: 0 };
+            let next_attempt = (name == "waiting").then(|| ago(-300));
+            let counter =
+                StoredCounter { job_partition_id, count: 3, last_trigger: Some(ago(last)), attempts: 0, next_attempt };
             record(COUNTERS, counter.encode_to_vec())
         });
         let (jobs, counters) = (vec![record(JOBS, job.encode_to_vec())], Vec::from_iter(counter));
@@ -309,6 +316,13 @@ mod tests {
         assert_eq!(due("run-activity", &[replica(&[(6, 900)])]), "now");
         assert_eq!(due("run-activity", &[]), "due");
         assert_eq!(due("timer-1", &[restarted]), "30m late");
+    }
+
+    #[test]
+    fn a_job_that_waits_for_a_further_attempt_is_not_late() {
+        let job =
+            read_reminder(("Cart", "waiting"), Some("@every 1h"), Begin::Start(ago(9_000)), Some((7, 4_000)), &[]);
+        assert_eq!((job.late, job.cells(now())[5].text.as_str()), (false, "retry in 5m"));
     }
 
     #[test]

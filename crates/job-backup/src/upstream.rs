@@ -66,7 +66,8 @@ impl Record {
         };
         let begin = if spec.begins_at { Begin::DueTime(spec.begin?) } else { Begin::Start(spec.begin?) };
         let job = StoredJob { partition_id, begin: Some(begin), expiration: spec.expiry, job: Some(request) };
-        let counter = StoredCounter { job_partition_id: partition_id, count, last_trigger: last, attempts };
+        let counter =
+            StoredCounter { job_partition_id: partition_id, count, last_trigger: last, attempts, next_attempt: None };
         Some(Self { name: name.into(), job: job.encode_to_vec(), counter: Some(counter.encode_to_vec()) })
     }
 }

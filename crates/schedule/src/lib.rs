@@ -7,7 +7,7 @@
 //! ```
 //! let nightly = schedule::Schedule::parse("TZ=Europe/Berlin 0 30 3 * * *")?;
 //! let now = "2026-01-01T12:00:00Z".parse()?;
-//! assert_eq!(nightly.next(now, now), Some("2026-01-02T02:30:00Z".parse()?));
+//! assert_eq!(nightly.next(now), Some("2026-01-02T02:30:00Z".parse()?));
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 
@@ -24,10 +24,6 @@ use literals::duration::GoDuration;
 use cron::Cron;
 pub use error::ScheduleError;
 pub use field::FieldError;
-
-/// Maximum number of missed ticks that a job catches up on, one after another. If it has missed more, it skips them and
-/// continues from the current time.
-pub const MAX_MISSED: usize = 100;
 
 /// When a job recurs.
 #[derive(Clone, Debug)]
@@ -83,21 +79,31 @@ impl Schedule {
         Cron::parse(zone, fields).map(|cron| Self::Cron(Box::new(cron)))
     }
 
-    /// Returns the tick after `last`, or `None` if there is none. If more than [`MAX_MISSED`] ticks have been missed by
-    /// `now`, returns the first tick after `now` instead.
-    pub fn next(&self, last: Timestamp, now: Timestamp) -> Option<Timestamp> {
+    /// Returns the tick after `last`, or `None` if there is none.
+    pub fn next(&self, last: Timestamp) -> Option<Timestamp> {
         match self {
             Self::Every(interval) => {
-                let interval = i128::from(interval.as_nanos());
-                let missed = if interval > 0 { now.duration_since(last).as_nanos() / interval } else { 0 };
-                let steps = if missed > MAX_MISSED as i128 { missed + 1 } else { 1 };
-                Timestamp::from_nanosecond(last.as_nanosecond() + interval * steps).ok()
+                Timestamp::from_nanosecond(last.as_nanosecond() + i128::from(interval.as_nanos())).ok()
             }
-            Self::Cron(cron) => {
-                let next = cron.next(last)?;
-                let mut missed = std::iter::successors(Some(next), |tick| cron.next(*tick)).take_while(|t| *t <= now);
-                if missed.nth(MAX_MISSED).is_some() { cron.next(now) } else { Some(next) }
+            Self::Cron(cron) => cron.next(last),
+        }
+    }
+
+    /// The ticks after `last`.
+    pub fn ticks(&self, last: Timestamp) -> impl Iterator<Item = Timestamp> {
+        std::iter::successors(self.next(last), |tick| self.next(*tick))
+    }
+
+    /// Skips the ticks from `last` to `until`. Returns a time between the two whose next tick is the first after
+    /// `until`, or `last` if that is later.
+    pub fn skip(&self, last: Timestamp, until: Timestamp) -> Timestamp {
+        match self {
+            _ if until <= last || !self.advances() => last,
+            Self::Every(interval) => {
+                let since_tick = until.duration_since(last).as_nanos() % i128::from(interval.as_nanos());
+                Timestamp::from_nanosecond(until.as_nanosecond() - since_tick).unwrap_or(last)
             }
+            Self::Cron(_) => until,
         }
     }
 

@@ -20,8 +20,6 @@ pub const NO_SPACE: &str = "database space exceeded";
 const INVOCATION: &str = "invoke";
 /// When one of its streams fails, this sidecar has none until a replica answers with a new list.
 const ENDS_ALL_STREAMS: &str = "1.16.5";
-/// The scheduler skips missed ticks only beyond this number.
-const CAUGHT_UP: i64 = 100;
 
 /// Milliseconds since 1970, as the applications record them.
 pub fn now() -> i64 {
@@ -179,8 +177,7 @@ impl Timeline {
 
     fn judge_ticks(&self, series: &Series) -> Option<VerdictLine> {
         let Series { of, sidecar, arrivals } = series;
-        let may_skip = |bounds: Bounds| bounds.forgets_new_jobs || series.limit(&bounds).0 > CAUGHT_UP * of.period();
-        if *of == Recurring::Workflow || self.events.iter().any(|event| may_skip(event.fault.bounds())) {
+        if *of == Recurring::Workflow || self.events.iter().any(|event| event.fault.bounds().forgets_new_jobs) {
             return None;
         }
         // A lost tick shifts all later ones by a period. Of a few in a row, one is taken to be on time.

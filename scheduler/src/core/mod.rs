@@ -38,7 +38,7 @@ pub use model::request::{FailurePolicy, InvalidJob, MAX_TEXT_LENGTH, Request};
 pub use model::reserved_types::{ForeignType, is_activity_result, workflow_destinations};
 pub use model::selection::Selection;
 pub use now::Now;
-pub use schedule::{FieldError, MAX_MISSED, Schedule, ScheduleError};
+pub use schedule::{FieldError, Schedule, ScheduleError};
 pub use state::idempotency::{RecentRequests, RequestId, SIDECARS_REPEAT, may_repeat};
 pub use state::job_view::{JobView, Limited, Portion, Read};
 pub use state::jobs::{AlreadyExists, Change, Existing, JobRecord, Jobs};

@@ -1,5 +1,6 @@
 //! The data model of a job: the request for it, its key, and the plan of its ticks and retries. Start reading at `job`.
 
+mod default_policy;
 pub mod job;
 pub mod key;
 pub mod plan;

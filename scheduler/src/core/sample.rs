@@ -25,6 +25,6 @@ pub fn put(size: usize, existing: Existing) -> JobRecord {
 /// The job from `spec` as it is once stored, with version 1.
 pub fn job(size: usize) -> Arc<Job> {
     let spec = spec(size);
-    let progress = spec.plan.progress(Counter::default(), Timestamp::UNIX_EPOCH).expect("it has no schedule");
+    let progress = spec.plan.progress(Counter::default()).expect("it has no schedule");
     Arc::new(Job { spec: spec.into(), version: Version(1), progress: progress.expect("it is due"), omitted: 0 })
 }

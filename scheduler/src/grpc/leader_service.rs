@@ -46,18 +46,19 @@ impl LeaderService {
         } else {
             wire::spec(request, now)?
         };
-        let progress = spec.plan.progress(Counter::default(), now);
+        let progress = spec.plan.progress(Counter::default());
         let progress = progress.map_err(|error| Refusal::Job(InvalidJob::Schedule(error)))?;
         let spec = Arc::new(spec);
-        for result in self.0.write(vec![JobRecord::Put { spec: spec.clone(), progress, existing, request: id }]).await?
-        {
-            if let Err(exists) = result
-                && !self.0.is_repeated(&spec).await?
-            {
-                return Err(Refusal::Exists(exists).into());
+        let put = JobRecord::Put { spec: spec.clone(), progress, existing, request: id };
+        let mut removal = None;
+        loop {
+            let results = self.0.write(removal.into_iter().chain([put.clone()]).collect()).await?;
+            let Some(exists) = results.into_iter().find_map(Result::err) else { return Ok(()) };
+            removal = self.0.removal_if_kept_for_retries(spec.key.clone()).await?;
+            if removal.is_none() {
+                return if self.0.is_repeated(&spec).await? { Ok(()) } else { Err(Refusal::Exists(exists).into()) };
             }
         }
-        Ok(())
     }
 }
 

@@ -116,6 +116,12 @@ impl Hub {
             }
             Command::Propose(record, rewritten) => self.writer.push(Write { rewritten, ..Write::new(&[record]) }),
             Command::GaveUp { job, was_last } => self.gave_up(&job, was_last),
+            Command::Skipped { key } => {
+                // Limited apart from the namespaces, whose lines about lost ticks matter more.
+                if let Some(left_out) = self.leader.as_ref().and_then(|leader| leader.log.next(Arc::default())) {
+                    tracing::info!(%key, left_out, "job skips its ticks: it is a workflow's janitor, or the clock has jumped");
+                }
+            }
             Command::Parked { job, error } => {
                 self.parts.metrics.parked.inc();
                 tracing::warn!(key = %job.spec.key, %error, "job is not delivered any more: its schedule cannot be read");

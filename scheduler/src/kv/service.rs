@@ -206,12 +206,13 @@ fn change(
     let counter = records.counter.as_deref().map(StoredCounter::decode).transpose()?;
     let Some(job) = &records.job else {
         let Some((job, counter)) = known.zip(counter) else { return Ok(None) };
-        let progress = stored::progress(&job.spec.plan, stored::read_counter(&counter), now);
+        let progress = stored::progress(&job.spec.plan, stored::read_counter(&counter));
+        let progress = progress.map(|progress| job.spec.plan.without_backlog(&progress, now).unwrap_or(progress));
         let settle = |progress| JobRecord::Settle { key: key.into(), trigger: job.trigger(), progress: Some(progress) };
         return Ok(progress.map(settle));
     };
     let job = UpstreamJob::read(key, job)?;
-    let mut progress = job.progress(counter.as_ref(), now);
+    let mut progress = job.progress(counter.as_ref());
     if let (None, Some(progress)) = (counter, &mut progress) {
         progress.due = progress.due.max(now.checked_add(COUNTER_DELAY).unwrap_or(now));
     }

@@ -68,9 +68,9 @@ impl UpstreamJob {
 
     /// The job's progress according to `counter`, which is ignored if it belongs to an earlier job with the same key.
     /// `None` if the job is finished.
-    pub fn progress(&self, counter: Option<&StoredCounter>, now: Timestamp) -> Option<Progress> {
+    pub fn progress(&self, counter: Option<&StoredCounter>) -> Option<Progress> {
         let own = counter.filter(|counter| counter.job_partition_id == self.partition_id);
-        progress(&self.spec.plan, own.map(read_counter).unwrap_or_default(), now)
+        progress(&self.spec.plan, own.map(read_counter).unwrap_or_default())
     }
 }
 
@@ -86,12 +86,12 @@ fn without_ignored_zone(schedule: String) -> String {
 
 /// Plans the next tick after those in `counter`; `None` if the job is finished. A job whose schedule cannot be parsed
 /// is parked: it stays stored, but is never due.
-pub fn progress(plan: &Plan, counter: Counter, now: Timestamp) -> Option<Progress> {
-    plan.progress(counter, now).unwrap_or_else(|_| Some(Progress::parked(counter)))
+pub fn progress(plan: &Plan, counter: Counter) -> Option<Progress> {
+    plan.progress(counter).unwrap_or_else(|_| Some(Progress::parked(counter)))
 }
 
 pub fn read_counter(counter: &StoredCounter) -> Counter {
-    let StoredCounter { job_partition_id: _, count, last_trigger, attempts } = counter;
+    let StoredCounter { count, last_trigger, attempts, .. } = counter;
     Counter { count: *count, last: last_trigger.as_ref().map(read_time), attempts: *attempts }
 }
 
@@ -120,7 +120,8 @@ pub fn write_job(job: &Job) -> StoredJob {
 
 pub fn write_counter(job: &Job) -> StoredCounter {
     let Counter { count, last, attempts } = job.progress.counter;
-    StoredCounter { job_partition_id: job.version.0, count, last_trigger: last.map(write_time), attempts }
+    let next_attempt = job.spec.plan.gets_further_attempts(job.progress.counter).then(|| write_time(job.progress.due));
+    StoredCounter { job_partition_id: job.version.0, count, last_trigger: last.map(write_time), attempts, next_attempt }
 }
 
 /// Converts a time, clamping it to jiff's range. Go's range ends a day later, on a date that people write for "never".

@@ -165,7 +165,7 @@ mod tests {
             content: [1, 2, 3].into(),
             upload: None,
         };
-        let progress = spec.plan.progress(Counter::default(), now).expect("a schedule");
+        let progress = spec.plan.progress(Counter::default()).expect("a schedule");
         let request = (existing == Existing::Keep).then_some(RequestId(u64::MAX));
         JobRecord::Put { spec: spec.into(), progress, existing, request }
     }

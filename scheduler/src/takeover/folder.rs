@@ -13,7 +13,6 @@ use super::UpstreamJobs;
 use super::error::Error;
 use crate::core::{JobRecord, MAX_INLINE, UploadId};
 use crate::hub::MAX_WRITE;
-use crate::replica::clock;
 use crate::storage::codec;
 use crate::storage::replicated_state::FORMAT_2;
 
@@ -70,7 +69,7 @@ pub(super) fn find(folder: &Path, max: usize) -> Result<Option<UpstreamJobs>, Er
     if !folder.join(super::WAL).try_exists()? {
         return Ok(None);
     }
-    let jobs = super::read(folder, clock::now())?;
+    let jobs = super::read(folder)?;
     let size = jobs.size();
     if size > max { Err(Error::NoRoom { size, max }) } else { Ok(Some(jobs)) }
 }

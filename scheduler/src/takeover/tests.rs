@@ -3,6 +3,7 @@
 use std::io::Cursor;
 use std::path::PathBuf;
 
+use jiff::Timestamp;
 use proptest::prelude::*;
 use proto::etcd::{LogEntry, RangeResponse};
 
@@ -16,10 +17,6 @@ fn folder(name: &str) -> PathBuf {
 fn expected(name: &str) -> RangeResponse {
     let keys = std::fs::read(folder(name).with_extension("keys")).expect("a recorded answer");
     RangeResponse::decode(&*keys).expect("an answer of etcd")
-}
-
-fn now() -> Timestamp {
-    "2030-01-01T00:00:00Z".parse().expect("a time")
 }
 
 #[test]
@@ -55,7 +52,7 @@ fn the_last_writes_of_a_killed_scheduler_are_only_in_its_log() {
 
 #[test]
 fn jobs_continue_with_the_progress_that_upstream_stored() {
-    let found = read(&folder("killed"), now()).expect("it is readable");
+    let found = read(&folder("killed")).expect("it is readable");
     let unusable: Vec<_> = found.unusable.iter().map(|(key, reason)| (&**key, reason)).collect();
     assert!(matches!(unusable[..], [("app||default||shop||broken", Unusable::Encoding(_))]), "{unusable:?}");
     let find = |end: &str| {
@@ -84,7 +81,7 @@ fn a_folder_in_use_is_refused() {
     std::fs::copy(folder("stopped/member/snap/db"), &database).expect("a copy");
     let upstream = File::open(&database).expect("it is there");
     upstream.lock().expect("nobody else has it");
-    assert!(matches!(read(copy.path(), now()), Err(Error::InUse)));
+    assert!(matches!(read(copy.path()), Err(Error::InUse)));
 }
 
 #[test]

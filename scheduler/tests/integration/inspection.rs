@@ -1,8 +1,10 @@
 //! What the program tells about jobs that are not done: its metrics, its backlog, and its answers for `kubectl dapr`.
 
+use prost::Message as _;
 use proto::jobs::v1::inspector_client::InspectorClient;
 use proto::jobs::v1::{InspectRequest, Inspection};
-use proto::scheduler::v1::Job;
+use proto::scheduler::v1::job_failure_policy::Policy;
+use proto::scheduler::v1::{Job, JobFailurePolicy, JobFailurePolicyConstant};
 use serde_json::Value;
 use testkit::http::get;
 use testkit::wait_until;
@@ -50,11 +52,12 @@ async fn a_job_whose_last_attempt_fails_is_logged_counted_and_listed() {
     let mut sidecar = scheduler.sidecar().await;
     let (jobs, reminders, mut stream) =
         (sidecar.jobs(), sidecar.reminders("Cart", "7"), sidecar.watch(&["Cart"]).await);
-    let hourly = Job { schedule: Some("@every 1h".into()), ..once("0s") };
-    for (of, name, job) in [(&jobs, "lost", once("0s")), (&jobs, "saved", once("0s")), (&reminders, "hourly", hourly)] {
+    let policy = Some(Policy::Constant(JobFailurePolicyConstant { interval: None, max_retries: Some(3) }));
+    let job = Job { failure_policy: Some(JobFailurePolicy { policy }.encode_to_vec().into()), ..once("0s") };
+    let hourly = Job { schedule: Some("@every 1h".into()), ..job.clone() };
+    for (of, name, job) in [(&jobs, "lost", job.clone()), (&jobs, "saved", job), (&reminders, "hourly", hourly)] {
         sidecar.schedule(of, name, job).await.expect("it is stored");
     }
-    // By default each has four attempts.
     let mut attempts_of_saved = 0;
     for _ in 0..12 {
         let job = stream.next().await;
@@ -70,6 +73,32 @@ async fn a_job_whose_last_attempt_fails_is_logged_counted_and_listed() {
         given_up.iter().map(|job| (&*job.name, &*job.app_id, &*job.actor_id, job.attempts, job.was_last)).collect();
     listed.sort_unstable();
     assert_eq!(listed, [("hourly", "app", "7", 4, false), ("lost", "app", "", 4, true)]);
+}
+
+#[tokio::test]
+async fn a_job_that_waits_for_further_attempts_leaves_its_name_to_a_new_one() {
+    let scheduler = Replica::alone();
+    let mut sidecar = scheduler.sidecar().await;
+    let (jobs, mut stream) = (sidecar.jobs(), sidecar.watch(&[]).await);
+    sidecar.schedule(&jobs, "job", once("0s")).await.expect("it is stored");
+    for _ in 0..4 {
+        let job = stream.next().await;
+        sidecar.schedule(&jobs, "job", once("0s")).await.expect_err("the name is taken");
+        stream.answer(job.id, FAILED).await;
+    }
+    assert_eq!(sidecar.list(jobs.clone()).await, ["job"]);
+    let stored = || async { sidecar.clone().schedule(&jobs, "job", once("1h")).await.ok() };
+    wait_until("the name is free", DEADLINE, stored).await;
+    sidecar.schedule(&jobs, "job", once("2h")).await.expect_err("the new job has the name");
+}
+
+#[tokio::test]
+async fn ticks_from_before_a_job_was_scheduled_are_skipped_with_a_log_line() {
+    let scheduler = Replica::alone();
+    let mut sidecar = scheduler.sidecar().await;
+    let job = Job { schedule: Some("@every 1h".into()), ..once("2020-01-01T00:00:00Z") };
+    sidecar.schedule(&sidecar.jobs(), "old", job).await.expect("it is stored");
+    scheduler.until_logged("job skips its ticks from before it was scheduled").await;
 }
 
 #[tokio::test]

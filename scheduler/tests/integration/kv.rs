@@ -418,7 +418,7 @@ async fn a_list_loads_only_the_payloads_that_it_returns() {
         let data = Some(vec![7; size].into());
         let content = WatchJobsResponse { data, metadata: metadata.clone(), ..<_>::default() }.encode_to_vec().into();
         let spec = Spec { key: format!("{REPORT}{number}").into(), content, ..small.clone() };
-        let progress = spec.plan.progress(<_>::default(), now()).expect("a schedule");
+        let progress = spec.plan.progress(<_>::default()).expect("a schedule");
         let mut put = JobRecord::Put { spec: spec.into(), progress, existing: Existing::Keep, request: None };
         let parts: Vec<_> = if size > 1000 { put.take_parts(UploadId(number)).collect() } else { Vec::new() };
         table.write([parts, vec![put]].concat()).await.expect("memory");

@@ -43,7 +43,7 @@ fn schedules_have_upstreams_ticks_and_errors() {
             (Ok(_), [_]) => vec![],
             (Ok(schedule), [start, theirs @ ..]) => {
                 let start: Timestamp = start.as_ref().expect("a start").parse().expect("a time");
-                let ticks = std::iter::successors(Some(start), |last| schedule.next(*last, *last)).skip(1);
+                let ticks = schedule.ticks(start);
                 let ticks = ticks.map(|tick| Some(tick.to_string())).chain([None]);
                 ticks.take(theirs.len()).collect()
             }
@@ -99,14 +99,20 @@ impl Case {
     }
 
     /// Returns the ticks for the recorded results, and whether the job ends with them.
-    fn play(&self, plan: &Plan, now: Timestamp) -> (Vec<String>, bool) {
-        let mut progress = plan.progress(Counter::default(), now).expect("the schedule was read before");
+    fn play(&self, plan: &Plan) -> (Vec<String>, bool) {
+        let mut progress = plan.progress(Counter::default()).expect("the schedule was read before");
         let mut times = Vec::new();
         for result in self.results.chars() {
             let Some(current) = progress else { break };
             times.push(current.due.to_string());
             let outcome = if result == 's' { Outcome::Success } else { Outcome::Failed };
-            progress = plan.settle(&current, outcome, current.due).expect("the schedule was read before");
+            progress = match plan.settle(&current, outcome, current.due).expect("the schedule was read before") {
+                // Upstream has no further attempts, and keeps the due time of a missed tick.
+                Some(next) if next.counter.attempts == 0 || plan.gets_further_attempts(next.counter) => {
+                    plan.progress(current.counter.next(current.tick)).expect("the schedule was read before")
+                }
+                next => next,
+            };
         }
         (times, progress.is_none())
     }
@@ -154,14 +160,14 @@ fn jobs_have_upstreams_refusals_ticks_and_retries() {
             (Err(ours), Some(theirs)) if ours.to_string() == *theirs => continue,
             // Upstream fires such a job without end.
             (Ok(plan), None) if case.schedule.as_deref() == Some("@every 0s") && case.repeats.is_none() => {
-                let (times, _) = case.play(&plan, received);
+                let (times, _) = case.play(&plan);
                 assert!(times.first() == case.times.first() && case.times.starts_with(&times), "{case:?}");
                 continue;
             }
             (Err(ours), theirs) => format!("{ours} instead of {theirs:?}"),
             (Ok(plan), None) => {
                 let expiry = plan.expiry.map(|expiry| expiry.to_string());
-                let ours = (expiry, case.play(&plan, received));
+                let ours = (expiry, case.play(&plan));
                 let theirs = (case.expiry.clone(), (case.times.clone(), case.over));
                 if ours == theirs {
                     continue;

@@ -33,7 +33,7 @@ fn put(name: u64, size: usize) -> JobRecord {
     let destination = Destination { namespace: "ns".into(), recipients: Recipients::App("app".into()) };
     let (target, now) = (Target { destination, actor_id: "".into() }, Timestamp::UNIX_EPOCH);
     let plan = Request { due_time: Some("1h".into()), ..Request::default() }.plan(now).expect("a valid job");
-    let progress = plan.progress(Counter::default(), now).expect("it has no schedule");
+    let progress = plan.progress(Counter::default()).expect("it has no schedule");
     let mut content = vec![0; size];
     rand::rngs::SmallRng::seed_from_u64(name).fill(&mut content[..]);
     let key = target.key(&name.to_string()).expect("a valid name");

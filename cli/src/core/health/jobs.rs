@@ -10,11 +10,12 @@ use crate::core::facts::role::Role;
 use crate::core::jobs::{JANITOR, Job, title};
 use crate::core::output::words::{count, some};
 
-/// The number of failed attempts from which a job is reported as failing. By default a tick is given up after three
-/// retries, so a job that gets this far has a failure policy that keeps retrying.
+/// The number of failed attempts from which a job is reported as failing.
 const ATTEMPTS: u32 = 5;
 /// The number of consecutive ticks of a job that must be given up before that is a fault.
 const LOST_TICKS: u32 = 3;
+/// What a sidecar logs when its app has failed a job.
+const JOB_FAILED: &str = "failed to invoke schedule app job";
 /// For how long after its last failure a job that was given up is shown as a note.
 const NOTED_FOR: SignedDuration = SignedDuration::from_hours(1);
 
@@ -52,7 +53,7 @@ fn refused(app: &Subject<'_>, sidecar: Running<'_>) -> Option<Cause> {
             ),
         ));
     }
-    let line = recent(&["failed to invoke schedule app job", "failed to invoke scheduled actor reminder"])?;
+    let line = recent(&[JOB_FAILED, "failed to invoke scheduled actor reminder"])?;
     Some(Cause::note("JobsFail", line.quote(), "the app's log tells why").since(line.time))
 }
 
@@ -62,16 +63,25 @@ fn list(app: &Subject<'_>) -> String {
 }
 
 /// The cause if a job or reminder has failed at least `ATTEMPTS` times in a row, although the app has a ready pod. For
-/// a job it is a fault once the tick has been due for a minute. For a reminder it is only a note, because one failing
-/// actor or workflow says little about the app.
+/// a reminder it is only a note, because one failing actor or workflow says little about the app. For a job it is a
+/// fault once the tick has been due for a minute. But a job that waits for a further attempt may have failed while the
+/// app was away, so it counts only if it recurs, and a pod has lately failed a job since it became ready.
 fn failing(app: &Subject<'_>) -> Option<Cause> {
+    let still_fails = |sidecar: Running<'_>| {
+        sidecar.logged(&[JOB_FAILED]).is_some_and(|line| app.is_recent(line) && line.time > sidecar.pod.since)
+    };
+    let is_fault = |job: &Job| match job.waits {
+        _ if job.actor.is_some() => false,
+        true => job.schedule.is_some() && app.serving().any(still_fails),
+        false => app.has_lasted(job.due_since(), GRACE),
+    };
     let jobs: Vec<&&Job> = app.jobs.iter().filter(|job| job.failed_attempts >= ATTEMPTS && app.ready() > 0).collect();
-    let job = jobs.iter().find(|job| job.actor.is_none()).or(jobs.first())?;
+    let job = jobs.iter().min_by_key(|job| (!is_fault(job), job.actor.is_some()))?;
     let others = if jobs.len() > 1 { format!(", as do {} more", jobs.len() - 1) } else { String::new() };
-    let message = format!("{} has failed {} times in a row{others}", job.title(), job.failed_attempts);
+    let waits = if job.waits { " and waits for another attempt" } else { "" };
+    let message = format!("{} has failed {} times in a row{waits}{others}", job.title(), job.failed_attempts);
     let cause = Cause::fault("JobsFail", message, format!("the app's log tells why; `{}` lists them", list(app)));
-    let since = job.due_since();
-    Some(cause.since(since).only_if(job.actor.is_none() && app.has_lasted(since, GRACE)))
+    Some(cause.since(job.due_since().filter(|_| !job.waits)).only_if(is_fault(job)))
 }
 
 /// The cause if the scheduler has given up ticks of the app's jobs or reminders. It is a fault only for a recurring job

@@ -99,6 +99,7 @@ impl Shop {
             is_backdated: false,
             finished_ticks: 0,
             failed_attempts,
+            waits: false,
         };
         self.evidence.jobs = Ok(Jobs { total: 1, jobs: vec![job], ..default() });
         self.reports(json!({"scheduler": {"connected_addresses": ["a"]}}))
@@ -321,6 +322,19 @@ fn jobs_are_a_fault_without_a_port_or_if_they_keep_failing_but_not_if_they_are_o
     Shop::new().job(None, 0).is(Health::Healthy, "(JobsLate)");
     assert!(Shop::new().job(None, 0).reports(json!({})).is(Health::Degraded, "JobsWait").contains("not connected"));
     assert!(Shop::new().job(Some("Gone/1"), 0).is(Health::Healthy, "(JobsWait)").contains("no host of Gone"));
+}
+
+#[test]
+fn a_job_that_waits_for_a_further_attempt_is_a_fault_only_if_it_recurs_and_still_fails() {
+    let shop = |schedule: Option<&str>, seconds| {
+        Shop::new().job(None, 6).logs(seconds, &["failed to invoke schedule app job: no route"]).with(|shop| {
+            let job = &mut shop.evidence.jobs.as_mut().unwrap().jobs[0];
+            (job.waits, job.due, job.schedule) = (true, Some(ago(-60)), schedule.map(Into::into));
+        })
+    };
+    assert!(shop(None, 10).is(Health::Healthy, "(JobsFail) (JobsFail)").contains("waits for another attempt"));
+    shop(Some("@every 1m"), 10).is(Health::Degraded, "JobsFail (JobsFail)");
+    shop(Some("@every 1h"), 600).is(Health::Healthy, "(JobsFail)");
 }
 
 #[test]

@@ -51,6 +51,7 @@ fn reminder(actor: &str, failed_attempts: u32) -> Job {
         is_backdated: false,
         finished_ticks: 0,
         failed_attempts,
+        waits: false,
     }
 }
 

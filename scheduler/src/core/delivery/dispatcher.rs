@@ -35,6 +35,7 @@ use crate::core::cluster::authority::HostList;
 use crate::core::model::job::{Job, Trigger};
 use crate::core::model::key::Destination;
 use crate::core::model::plan::{Outcome, Progress};
+use crate::core::model::reserved_types::is_janitor;
 use crate::core::now::Now;
 use crate::core::state::jobs::{Change, JobRecord};
 use deliveries::{Deliveries, Delivery};
@@ -334,7 +335,13 @@ impl Dispatcher {
     fn settle(&mut self, trigger: &Trigger, outcome: Outcome) {
         let Some(job) = self.finish(trigger) else { return };
         let suspended = Progress::parked(job.progress.counter.next(job.progress.tick));
-        let progress = job.spec.plan.settle(&job.progress, outcome, self.clock).unwrap_or(Some(suspended));
+        let mut progress = job.spec.plan.settle(&job.progress, outcome, self.clock).unwrap_or(Some(suspended));
+        if let Some(next) = progress.filter(|_| is_janitor(&job.spec))
+            && let Some(skipped) = job.spec.plan.without_backlog(&next, self.clock)
+        {
+            self.commands.push(Command::Skipped { key: job.spec.key.clone() });
+            progress = Some(skipped);
+        }
         if outcome == Outcome::Failed && progress.is_none_or(|next| next.counter.attempts == 0) {
             self.commands.push(Command::GaveUp { job: job.clone(), was_last: progress.is_none() });
         }

@@ -106,6 +106,8 @@ pub enum Command {
         /// Whether this was the job's last tick.
         was_last: bool,
     },
+    /// Report that a job skips ticks, because it is a workflow's janitor or the clock has jumped.
+    Skipped { key: Arc<str> },
     /// Report that the job stays stored but is no longer delivered, because its schedule cannot be parsed.
     Parked { job: Arc<Job>, error: ScheduleError },
 }

@@ -3,9 +3,15 @@
 
 use jiff::{SignedDuration, Timestamp};
 
+use super::default_policy::{self, DEFAULT_POLICY};
 use super::point_in_time::{self, NotAPoint};
-use super::request::{FailurePolicy, InvalidJob, Request};
+use super::request::{InvalidJob, Request};
 use schedule::{Schedule, ScheduleError};
+
+/// Maximum number of past ticks that are delivered although no app has missed them; see [`Plan::without_backlog`].
+const MAX_BACKLOG: usize = 100;
+/// Maximum number of ticks that are computed to find out whether a job has one in the future.
+const MAX_SEARCH: usize = 20_000;
 
 /// The time from which ticks are counted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,7 +64,7 @@ pub struct Progress {
     pub counter: Counter,
     /// The scheduled time of the next unfinished tick.
     pub tick: Timestamp,
-    /// When the next attempt is due. Normally this equals `tick`; for a retry it is later.
+    /// When the next attempt is due. Normally this equals `tick`; for a retry or a missed tick it is later.
     pub due: Timestamp,
 }
 
@@ -76,7 +82,7 @@ impl Request {
         let schedule = self.schedule.as_deref().map(Schedule::parse).transpose()?;
         let begin = self.begin(now)?;
         if let (Some(schedule), Some(text)) = (schedule, &self.schedule)
-            && schedule.next(begin.time(), now).is_none()
+            && schedule.next(begin.time()).is_none()
         {
             return Err(InvalidJob::NeverMatches(text.clone()));
         }
@@ -89,8 +95,7 @@ impl Request {
         {
             return Err(InvalidJob::TtlBeforeDueTime);
         }
-        let default = FailurePolicy::Constant { interval: SignedDuration::from_secs(1), max_retries: Some(3) };
-        self.failure_policy = self.failure_policy.or(Some(default));
+        self.failure_policy = self.failure_policy.or(Some(DEFAULT_POLICY));
         Ok(Plan { request: self, begin, expiry })
     }
 
@@ -106,7 +111,7 @@ impl Request {
 
 impl Plan {
     /// Plans the first tick that follows the finished ones in `counter`. Returns `None` if the job has no more ticks.
-    pub fn progress(&self, counter: Counter, now: Timestamp) -> Result<Option<Progress>, ScheduleError> {
+    pub fn progress(&self, counter: Counter) -> Result<Option<Progress>, ScheduleError> {
         let Request { schedule, repeats, .. } = &self.request;
         if repeats.is_some_and(|all| counter.count >= all) {
             return Ok(None);
@@ -118,26 +123,75 @@ impl Plan {
                 let schedule = Schedule::parse(text)?;
                 // SDKs send a period of zero for a reminder that is due once.
                 let has_next = schedule.advances() || repeats.is_some() || last.is_none();
-                schedule.next(last.unwrap_or(begin.time()), now).filter(|_| has_next)
+                schedule.next(last.unwrap_or(begin.time())).filter(|_| has_next)
             }
         };
         let tick = tick.filter(|tick| self.expiry.is_none_or(|expiry| *tick <= expiry));
         Ok(tick.map(|tick| Progress { counter, tick, due: tick }))
     }
 
+    /// Like [`Self::progress`], but a missed tick is due `now`. It then queues behind the other due jobs of its app, so
+    /// a job that catches up does not starve them.
+    fn continued(&self, counter: Counter, now: Timestamp) -> Result<Option<Progress>, ScheduleError> {
+        Ok(self.progress(counter)?.map(|progress| Progress { due: progress.due.max(now), ..progress }))
+    }
+
+    fn schedule(&self) -> Option<Schedule> {
+        Schedule::parse(self.request.schedule.as_ref()?).ok()
+    }
+
+    /// Skips a long backlog of ticks that nobody waits for, such as those from before the job was scheduled. One
+    /// delivery then stands for all of them. Returns `None` if the backlog is short.
+    pub fn without_backlog(&self, progress: &Progress, now: Timestamp) -> Option<Progress> {
+        let until = Some(self.expiry.map_or(now, |expiry| expiry.min(now))).filter(|until| progress.tick < *until)?;
+        let schedule = self.schedule().filter(Schedule::advances)?;
+        schedule.ticks(progress.tick).take_while(|tick| *tick <= until).nth(MAX_BACKLOG)?;
+        Some(Progress { tick: schedule.skip(progress.tick, until), ..*progress })
+    }
+
+    /// Whether the job has the default policy, and has failed so often that upstream would have given up its tick.
+    pub fn gets_further_attempts(&self, counter: Counter) -> bool {
+        self.request.failure_policy == Some(DEFAULT_POLICY) && default_policy::is_past_quick_retries(counter.attempts)
+    }
+
+    /// Whether the job is only still stored for further attempts: upstream would have deleted it by `now`.
+    pub fn is_kept_for_retries(&self, Progress { counter, tick, .. }: &Progress, now: Timestamp) -> bool {
+        let has_future_tick = |schedule: Schedule| {
+            let left =
+                self.request.repeats.map_or(usize::MAX, |all| all.saturating_sub(counter.next(*tick).count) as usize);
+            let ticks = schedule.ticks(*tick).take(left).take_while(|tick| self.expiry.is_none_or(|end| *tick <= end));
+            ticks.zip(0..).any(|(tick, number)| tick > now || number == MAX_SEARCH)
+        };
+        self.gets_further_attempts(*counter) && !self.schedule().filter(Schedule::advances).is_some_and(has_future_tick)
+    }
+
+    /// When the tick of `progress` is repeated, if its last counted attempt has failed at `now`. `None` if it is given
+    /// up.
+    fn retry_at(&self, progress: &Progress, now: Timestamp) -> Option<Timestamp> {
+        let Progress { counter, tick, .. } = *progress;
+        if !self.gets_further_attempts(counter) {
+            // Sidecars choose the interval, which may be negative and have any length.
+            return Some(now.saturating_add(self.request.failure_policy?.pause(counter.attempts)?).unwrap_or(now));
+        }
+        let next = self.progress(counter.next(tick)).ok().flatten();
+        let pause = default_policy::further_pause(counter.attempts, next.map(|next| next.tick.duration_since(tick)))?;
+        let expiry = self.expiry.unwrap_or(Timestamp::MAX);
+        Some(now.saturating_add(pause).ok()?.min(expiry)).filter(|_| now < expiry)
+    }
+
     /// Plans a retry or a recurring job again from `now`, to correct a due time that was computed while the clock was
     /// ahead. Returns `None` unless that makes the job due more than `margin` earlier.
     pub fn rewound(&self, progress: &Progress, now: Timestamp, margin: SignedDuration) -> Option<Progress> {
         let Progress { counter, .. } = *progress;
-        let rewound = if let Some(pause) = self.request.failure_policy.and_then(|of| of.pause(counter.attempts))
-            && counter.attempts > 0
+        let rewound = if counter.attempts > 0
+            && let Some(due) = self.retry_at(progress, now)
         {
-            Progress { due: now.saturating_add(pause).ok()?, ..*progress }
+            Progress { due, ..*progress }
         } else {
             let began = if let Begin::After(time) = self.begin { Some(time) } else { None };
             self.request.schedule.as_ref()?;
             let is_ahead = counter.last.or(began)? > now;
-            self.progress(if is_ahead { Counter { last: Some(now), ..counter } } else { counter }, now).ok()??
+            self.continued(if is_ahead { Counter { last: Some(now), ..counter } } else { counter }, now).ok()??
         };
         (progress.due.duration_since(rewound.due) > margin && progress.due < Timestamp::MAX).then_some(rewound)
     }
@@ -150,18 +204,22 @@ impl Plan {
         outcome: Outcome,
         now: Timestamp,
     ) -> Result<Option<Progress>, ScheduleError> {
-        let attempts = progress.counter.attempts.saturating_add(1);
-        let pause = match (outcome, self.request.failure_policy) {
-            (Outcome::Failed, Some(policy)) => policy.pause(attempts),
-            (Outcome::Failed, None) | (Outcome::Success, _) => None,
-        };
-        if let Some(pause) = pause {
-            let counter = Counter { attempts, ..progress.counter };
-            // Sidecars choose the interval, which may be negative and have any length.
-            let due = now.saturating_add(pause).unwrap_or(now);
-            return Ok(Some(Progress { counter, due, ..*progress }));
+        let mut finished = progress.tick;
+        if outcome == Outcome::Failed {
+            let counter = Counter { attempts: progress.counter.attempts.saturating_add(1), ..progress.counter };
+            if let Some(due) = self.retry_at(&Progress { counter, ..*progress }, now) {
+                return Ok(Some(Progress { counter, due, ..*progress }));
+            }
+            // Ticks that were already due when the failures began go with this one. With hours of attempts for each, a
+            // job that always fails would fall behind without end.
+            if self.gets_further_attempts(counter)
+                && self.expiry.is_none_or(|expiry| now < expiry)
+                && let Some((schedule, began)) = self.schedule().zip(now.checked_sub(default_policy::retry_time()).ok())
+            {
+                finished = schedule.skip(finished, began);
+            }
         }
-        self.progress(progress.counter.next(progress.tick), now)
+        self.continued(progress.counter.next(finished), now)
     }
 }
 

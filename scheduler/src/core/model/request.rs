@@ -28,7 +28,7 @@ pub struct Request {
     pub ttl: Option<String>,
     /// Maximum number of ticks, including the first.
     pub repeats: Option<u32>,
-    /// What to do after a failed delivery. The default is three retries, a second apart.
+    /// What to do after a failed delivery. Without a policy, the job is retried for some hours.
     pub failure_policy: Option<FailurePolicy>,
 }
 

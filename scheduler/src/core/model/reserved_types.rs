@@ -6,6 +6,7 @@
 use identity::may_host;
 use jiff::{SignedDuration, Timestamp};
 
+use super::job::Spec;
 use super::key::{Destination, Recipients};
 use super::point_in_time;
 use super::request::{FailurePolicy, Request, SHORTEST_RETRY};
@@ -44,6 +45,11 @@ impl ForeignType {
 pub(in crate::core) fn is_of_workflows(destination: &Destination) -> bool {
     let Recipients::ActorType(name) = &destination.recipients else { return false };
     name.starts_with(RESERVED) && name.rsplit_once('.').is_some_and(|(_, kind)| OF_WORKFLOWS.contains(&kind))
+}
+
+/// Whether this is the recurring reminder with which daprd looks after an open workflow. Its missed ticks are useless.
+pub(in crate::core) fn is_janitor(spec: &Spec) -> bool {
+    is_of_workflows(&spec.target.destination) && spec.name() == "new-event-janitor"
 }
 
 /// The two actor types whose reminders run an app's workflow steps and activities. The engine's other reminders only

@@ -96,6 +96,12 @@ impl JobRecord {
         self
     }
 
+    /// Makes a `Put` skip a long backlog of ticks from before `now`, which no app has missed. Returns whether it has one.
+    pub fn skip_backlog(&mut self, now: Timestamp) -> bool {
+        let Self::Put { spec, progress: Some(progress), .. } = self else { return false };
+        spec.plan.without_backlog(progress, now).map(|skipped| *progress = skipped).is_some()
+    }
+
     /// Namespace of the changed job.
     pub fn namespace(&self) -> &str {
         if let Self::Part { namespace, .. } = self { namespace } else { key::namespace(self.key().unwrap_or_default()) }

@@ -18,7 +18,7 @@ fn a_job_whose_schedule_cannot_be_read_any_more_is_suspended() {
     let mut model = Model::new();
     model.open(&[&app("a")]);
     let mut spec = spec(&app("a"), "job", every("@every 1s"), model.now).unwrap();
-    let progress = spec.plan.progress(Counter::default(), model.now).unwrap();
+    let progress = spec.plan.progress(Counter::default()).unwrap();
     spec.plan.request.schedule = Some("TZ=Gone/Away 0 0 0 * * *".into());
     model.apply(JobRecord::Put { spec: spec.into(), progress, existing: Existing::Replace, request: None }).unwrap();
     model.pass(seconds(3600));
@@ -169,7 +169,7 @@ proptest! {
         let request = Request { schedule, due_time, ttl, repeats, failure_policy: None };
         let Ok(plan) = request.plan(start()) else { return Ok(()) };
         let (mut counter, mut ticks) = (Counter::default(), 0);
-        while let Some(progress) = plan.progress(counter, start()).expect("it was read before") {
+        while let Some(progress) = plan.progress(counter).expect("it was read before") {
             prop_assert!(plan.expiry.is_none_or(|expiry| progress.tick <= expiry));
             prop_assert!(repeats.is_some() || counter.last.is_none_or(|last| last < progress.tick));
             counter = counter.next(progress.tick);
@@ -189,7 +189,7 @@ proptest! {
         let schedule = Schedule::parse(&format!("TZ={zone} {fields}")).unwrap();
         let next = |second| {
             let last = Timestamp::from_second(second).unwrap();
-            schedule.next(last, last).unwrap()
+            schedule.next(last).unwrap()
         };
         let found = next(last);
         prop_assert!(found.as_second() > last && found.subsec_nanosecond() == 0);

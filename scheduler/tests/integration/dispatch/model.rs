@@ -58,8 +58,10 @@ pub fn spec(target: &Target, name: &str, request: Request, now: Timestamp) -> Re
 }
 
 pub fn put(spec: Spec, existing: Existing, now: Timestamp) -> JobRecord {
-    let progress = spec.plan.progress(Counter::default(), now).expect("the schedule was read before");
-    JobRecord::Put { spec: spec.into(), progress, existing, request: None }
+    let progress = spec.plan.progress(Counter::default()).expect("the schedule was read before");
+    let mut record = JobRecord::Put { spec: spec.into(), progress, existing, request: None };
+    record.skip_backlog(now);
+    record
 }
 
 /// Makes a new leader.
@@ -272,7 +274,7 @@ impl Model {
                         events.push_back(Event::Read(portion));
                     }
                     Command::Propose(record, _) => events.push_back(self.change(record).expect("nothing is put")),
-                    Command::GaveUp { .. } => {}
+                    Command::GaveUp { .. } | Command::Skipped { .. } => {}
                     Command::Parked { job, .. } => self.parked.push(job.name().to_owned()),
                 }
             }

@@ -1,9 +1,9 @@
 //! Times of deliveries.
 
 use jiff::SignedDuration;
-use scheduler::core::{Event, Request, Schedule};
+use scheduler::core::{Event, Outcome, Request, Schedule};
 
-use super::model::{Model, app, every, once, seconds};
+use super::model::{Model, actor, app, every, once, seconds};
 
 fn times(request: Request, during: i64) -> Vec<i128> {
     let mut model = Model::new();
@@ -72,22 +72,43 @@ fn an_overwritten_job_never_fires_and_the_new_one_counts_anew() {
     assert_eq!(model.delivered.len(), 1 + 2 + 3);
 }
 
+/// Returns the number of deliveries at the end of an outage, and in the two seconds after it.
+fn after_outage(target: &scheduler::core::Target, name: &str, schedule: &str, outage: i64) -> (usize, usize) {
+    let mut model = Model::new();
+    model.schedule(target, name, every(schedule));
+    model.pass(seconds(outage));
+    model.open(&[target]);
+    let missed = model.delivered.len();
+    model.pass(seconds(2));
+    (missed, model.delivered.len() - missed)
+}
+
 #[test]
-fn a_few_missed_ticks_are_made_up_for_and_many_are_not() {
-    let after_outage = |schedule, outage| {
-        let mut model = Model::new();
-        model.schedule(&app("a"), "job", every(schedule));
-        model.pass(seconds(outage));
-        model.open(&[&app("a")]);
-        let missed = model.delivered.len();
-        model.pass(seconds(2));
-        (missed, model.delivered.len() - missed)
-    };
+fn every_missed_tick_is_delivered() {
     for schedule in ["@every 1s", "* * * * * *"] {
-        assert_eq!(after_outage(schedule, 100), (100, 2), "{schedule}");
-        assert_eq!(after_outage(schedule, 110), (1, 2), "{schedule}");
-        assert_eq!(after_outage(schedule, 86400), (1, 2), "{schedule}");
+        assert_eq!(after_outage(&app("a"), "job", schedule, 7200), (7200, 2), "{schedule}");
     }
+}
+
+#[test]
+fn only_the_janitor_of_a_workflow_skips_missed_ticks() {
+    let workflow = actor("dapr.internal.ns.a.workflow", "1");
+    assert_eq!(after_outage(&workflow, "new-event-janitor", "@every 1s", 100), (100, 2));
+    assert_eq!(after_outage(&workflow, "new-event-janitor", "@every 1s", 7200), (2, 2));
+    assert_eq!(after_outage(&actor("Cart", "1"), "new-event-janitor", "@every 1s", 200), (200, 2));
+}
+
+#[test]
+fn a_job_that_catches_up_takes_turns_with_the_others_at_a_limit() {
+    let (mut model, cart) = (Model::silent(), actor("Cart", "1"));
+    model.schedule(&cart, "behind", every("@every 1s"));
+    model.pass(seconds(7 * 86400));
+    model.schedule(&cart, "new", once("0s"));
+    model.pass(seconds(1));
+    model.open_limited(&[&cart], &[(&cart, None, 1)]);
+    model.answer_nth(0, Outcome::Success);
+    model.answer_nth(1, Outcome::Success);
+    assert_eq!(model.names(), ["behind", "new", "behind"]);
 }
 
 #[test]
@@ -114,6 +135,8 @@ fn a_due_time_long_ago_does_not_replay_years() {
         let request = Request { due_time: Some("2001-01-01T00:00:00Z".into()), ..every(schedule) };
         assert!(times(request, 1).len() <= 1 + 1001, "{schedule}");
     }
+    assert_eq!(times(Request { due_time: Some("-50500ms".into()), ..every("@every 1s") }, 0).len(), 51);
+    assert_eq!(times(Request { due_time: Some("-500500ms".into()), ..every("@every 1s") }, 2), [0, 500, 1500]);
 }
 
 #[test]
@@ -140,8 +163,8 @@ fn an_interval_of_zero_without_repeats_means_once() {
 fn a_repeated_hour_repeats_its_ticks_and_nothing_else() {
     // At 14:00 UTC the clocks of Chatham went from 3:45 back to 2:45. Upstream repeats 3:15 for ever.
     let schedule = Schedule::parse("TZ=Pacific/Chatham 0 15,45 3 * * *").unwrap();
-    let start = "2014-04-05T12:46:00Z".parse().ok();
-    let ticks = std::iter::successors(start, |last| schedule.next(*last, *last)).skip(1);
+    let start = "2014-04-05T12:46:00Z".parse().unwrap();
+    let ticks = schedule.ticks(start);
     let ticks: Vec<_> = ticks.take(4).map(|tick| tick.to_string()).collect();
     assert_eq!(ticks, ["2014-04-05T13:30:00Z", "2014-04-05T14:30:00Z", "2014-04-05T15:00:00Z", "2014-04-06T14:30:00Z"]);
 }
@@ -150,5 +173,5 @@ fn a_repeated_hour_repeats_its_ticks_and_nothing_else() {
 fn a_leap_day_is_found_across_a_century_without_one() {
     let schedule = Schedule::parse("0 0 0 29 2 *").unwrap();
     let last = "2096-02-29T00:00:00Z".parse().unwrap();
-    assert_eq!(schedule.next(last, last), "2104-02-29T00:00:00Z".parse().ok());
+    assert_eq!(schedule.next(last), "2104-02-29T00:00:00Z".parse().ok());
 }
