@@ -34,6 +34,10 @@ pub use sidecar_service::SidecarService;
 /// leaves room for a first message with a thousand actor types of usual length.
 const MAX_STREAM_MESSAGE: usize = 256 << 10;
 
+const WATCH_JOBS_PATH: &str = "/dapr.proto.scheduler.v1.Scheduler/WatchJobs";
+/// The methods in which a sidecar sends a stream of messages.
+pub const REQUEST_STREAMS: [&str; 2] = [WATCH_JOBS_PATH, RENDEZVOUS_PATH];
+
 /// Serves the [`SidecarService`], and limits the memory that each namespace can use.
 #[derive(Clone)]
 pub struct SidecarServer {
@@ -88,7 +92,7 @@ impl grpc_server::Connection for Connection {
             return Box::pin(placement.answer_rendezvous(&self.peer, request.into_body(), last_read.clone())).await;
         }
         let reservation = Arc::new(Reservation::new(self.budget.clone()));
-        let is_stream = request.uri().path().ends_with("/WatchJobs");
+        let is_stream = request.uri().path() == WATCH_JOBS_PATH;
         let longest = if is_stream { MAX_STREAM_MESSAGE } else { self.longest };
         let metered = if is_stream { MeteredBody::results } else { MeteredBody::request };
         let mut request = request.map(|body| metered(body, reservation.clone()));

@@ -366,6 +366,7 @@ fn admission(config: &Config) -> Admission {
         .first_request(FIRST_REQUEST_TIMEOUT)
         .streams(CALLS_PER_CONNECTION)
         .requests(CALLS, FREE_CALLS)
+        .with_bursts(&grpc::REQUEST_STREAMS)
         // One namespace may use two thirds of this limit on partly received requests, which then equals its memory
         // budget.
         .request_bytes(grpc::budget_for(config.store.max_job_size) / 2 * 3)

@@ -48,6 +48,8 @@ pub(crate) struct Limits {
     pub(crate) keepalive_interval: Duration,
     /// Time limit for the answer to a PING.
     pub(crate) keepalive_timeout: Duration,
+    /// Paths of the methods on whose streams a client may send thousands of small messages at once.
+    pub(crate) bursting: &'static [&'static str],
 }
 
 /// Default limits of a connection. A sidecar has seven streams, and up to four concurrent list calls, one per kind.
@@ -58,6 +60,7 @@ const LIMITS: Limits = Limits {
     closes_idle: false,
     keepalive_interval: Duration::from_secs(30),
     keepalive_timeout: Duration::from_secs(20),
+    bursting: &[],
 };
 /// Limits for clients without certificates, which send a single request. The timeout allows for clients that generate
 /// an RSA key between the handshake and that request.
@@ -169,6 +172,13 @@ impl Admission {
     #[must_use]
     pub fn keepalive(self, every: Duration, timeout: Duration) -> Self {
         Self { limits: Limits { keepalive_interval: every, keepalive_timeout: timeout, ..self.limits }, ..self }
+    }
+
+    /// Lets clients send thousands of small messages at once, which h2 otherwise takes for an attack. `paths` must name
+    /// every method with a stream of requests, because only their unread bytes count toward [`Self::request_bytes`].
+    #[must_use]
+    pub fn with_bursts(self, paths: &'static [&'static str]) -> Self {
+        Self { limits: Limits { bursting: paths, ..self.limits }, ..self }
     }
 
     pub(crate) fn limits(&self) -> Limits {

@@ -11,7 +11,6 @@ use std::task::{Context, Poll, ready};
 use bytes::Bytes;
 use http::Request;
 use http_body::{Body, Frame, SizeHint};
-use hyper::body::Incoming;
 use identity::Peer;
 use parking_lot::Mutex;
 use runtime::BoxError;
@@ -46,9 +45,16 @@ impl ArrivingRequests {
         Self { pool, tenant: Tenant::of(peer), counters }
     }
 
+    pub fn counters(&self) -> &Counters {
+        &self.counters
+    }
+
     /// Wraps the request's body so that its bytes count toward the namespace's quota while they arrive. Reading the
     /// body fails if the quota is exceeded.
-    pub fn count(self: &Arc<Self>, request: Request<Incoming>) -> Request<RequestBody> {
+    pub fn count<B>(self: &Arc<Self>, request: Request<B>) -> Request<RequestBody>
+    where
+        B: Body<Data = Bytes, Error: Into<BoxError>> + Unpin + Send + 'static,
+    {
         let head = request.headers().iter().map(|(name, value)| name.as_str().len() + value.len()).sum();
         request.map(|body| RequestBody::new(Arriving::new(Arc::clone(self), head, body)))
     }
@@ -56,14 +62,20 @@ impl ArrivingRequests {
 
 /// The bytes that one arriving request has reserved from the quota. Dropping it releases them.
 #[derive(Debug)]
-struct Reservation {
+pub struct Reservation {
     requests: Arc<ArrivingRequests>,
     bytes: usize,
 }
 
 impl Reservation {
-    /// Resizes the reservation to `bytes`. If they do not fit, releases the reservation and returns false.
-    fn set(&mut self, bytes: usize) -> bool {
+    pub fn new(requests: Arc<ArrivingRequests>) -> Self {
+        Self { requests, bytes: 0 }
+    }
+
+    /// Resizes the reservation to `bytes`, less the free ones. If they do not fit, releases the reservation and returns
+    /// false.
+    pub fn set(&mut self, bytes: usize) -> bool {
+        let bytes = bytes.saturating_sub(FREE);
         if bytes == self.bytes {
             return true;
         }
@@ -129,7 +141,7 @@ struct Arriving<B> {
 
 impl<B> Arriving<B> {
     fn new(requests: Arc<ArrivingRequests>, head: usize, body: B) -> Self {
-        let reserved = Reservation { requests, bytes: 0 };
+        let reserved = Reservation::new(requests);
         let mut arriving = Self { body, head, message: Message::default(), reserved, has_room: true };
         arriving.count(&[]);
         arriving
@@ -139,7 +151,7 @@ impl<B> Arriving<B> {
         if self.message.extend(data) {
             self.head = 0;
         }
-        self.has_room = self.reserved.set((self.head + self.message.received).saturating_sub(FREE));
+        self.has_room = self.reserved.set(self.head + self.message.received);
     }
 }
 

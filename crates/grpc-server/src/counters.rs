@@ -1,6 +1,7 @@
 //! Counts and logs what the limits refuse.
 
-use std::net::IpAddr;
+use std::error::Error as _;
+use std::net::{IpAddr, SocketAddr};
 
 use client_limits::log_limiter::LoggedCounter;
 
@@ -13,6 +14,7 @@ pub struct Counters {
     refused_in_total: LoggedCounter,
     refused_requests: LoggedCounter,
     displaced: LoggedCounter,
+    protocol_errors: LoggedCounter,
 }
 
 impl Counters {
@@ -35,6 +37,21 @@ impl Counters {
     /// Connections of clients without certificates that were closed in favour of newer ones.
     pub fn displaced(&self) -> u64 {
         self.displaced.get()
+    }
+
+    /// Connections that this server has ended because the peer broke a rule or a limit of HTTP/2.
+    pub fn protocol_errors(&self) -> u64 {
+        self.protocol_errors.get()
+    }
+
+    /// Logs why a connection broke, and counts it if this server has ended it for a protocol error.
+    pub(crate) fn note_break(&self, error: &hyper::Error, remote: SocketAddr) {
+        let ours =
+            error.source().and_then(|cause| cause.downcast_ref::<h2::Error>()).filter(|cause| cause.is_library());
+        let Some(error) = ours else { return tracing::debug!(%error, %remote, "connection broke") };
+        if let Some(left_out) = self.protocol_errors.add() {
+            tracing::warn!(%error, %remote, left_out, "connection ended: the peer broke a rule or a limit of HTTP/2");
+        }
     }
 
     pub(crate) fn refuse_for_peer(&self, peer: Option<&str>, address: IpAddr) {

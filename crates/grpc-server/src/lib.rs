@@ -48,6 +48,7 @@ mod metrics;
 mod open;
 mod ping_timer;
 mod pool;
+mod read_ahead;
 mod service;
 mod unfinished;
 mod unknown;
@@ -69,9 +70,10 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use admission::{Admitted, Limits};
-use arriving::ArrivingRequests;
+use arriving::{ArrivingRequests, Reservation};
 use erased::{ErasedConnection, refuse};
 use ping_timer::PingTimer;
+use read_ahead::ReadAhead;
 use unfinished::UnfinishedRequests;
 use write_timeout::WriteTimeout;
 
@@ -86,6 +88,9 @@ pub use unknown::UnknownMessages;
 /// HTTP/2 flow-control window of a connection and of each stream: the bytes that hyper may buffer before the service
 /// reads them. This is the minimum for a connection. A longer message arrives in parts, which [`arriving`] counts.
 const WINDOW: u32 = 65_535;
+/// The window of a connection on a server that takes bursts. h2 ends a connection whose unread frames, at 256 bytes
+/// each, exceed half its window. The window of a stream holds 5,000 results of jobs, which count as 1.2 MiB.
+const WINDOW_FOR_BURSTS: u32 = 4 << 20;
 /// Maximum size of a request's headers, in bytes. Sidecars send a few hundred.
 const HEADERS_LIMIT: u32 = 16 << 10;
 /// Bytes that h2 buffers for a stream whose peer does not read.
@@ -191,12 +196,18 @@ fn start(
 async fn run(transport: Transport, connection: Arc<dyn ErasedConnection>, accepted: Accepted) {
     let Accepted { admitted, limits, arriving, unfinished, .. } = &accepted;
     let has_called = AtomicBool::new(false);
-    let service = service_fn(|request| {
+    let service = service_fn(|request: http::Request<_>| {
         has_called.store(true, Ordering::Relaxed);
-        match unfinished.begin() {
-            Ok(unfinished) => Arc::clone(&connection).answer(arriving.count(request), unfinished, admitted.call()),
-            Err(status) => refuse(status),
-        }
+        let unfinished = match unfinished.begin() {
+            Ok(unfinished) => unfinished,
+            Err(status) => return refuse(status),
+        };
+        let request = if limits.bursting.contains(&request.uri().path()) {
+            arriving.count(request.map(|body| ReadAhead::start(body, Reservation::new(Arc::clone(arriving)))))
+        } else {
+            arriving.count(request)
+        };
+        Arc::clone(&connection).answer(request, unfinished, admitted.call())
     });
     let remote = transport.peer().remote_addr();
     let write_limit = limits.keepalive_interval + limits.keepalive_timeout;
@@ -214,7 +225,7 @@ async fn run(transport: Transport, connection: Arc<dyn ErasedConnection>, accept
                 served = &mut serving => break match served {
                     Ok(()) => End::InOrder,
                     Err(error) => {
-                        tracing::debug!(%error, %remote, "connection broke");
+                        arriving.counters().note_break(&error, remote);
                         End::Broken
                     }
                 },
@@ -274,7 +285,7 @@ fn builder(limits: &Limits) -> http2::Builder<TokioExecutor> {
         .timer(PingTimer)
         .keep_alive_interval(limits.keepalive_interval)
         .keep_alive_timeout(limits.keepalive_timeout)
-        .initial_connection_window_size(WINDOW)
+        .initial_connection_window_size(if limits.bursting.is_empty() { WINDOW } else { WINDOW_FOR_BURSTS })
         .initial_stream_window_size(WINDOW)
         .max_concurrent_streams(limits.streams)
         .max_header_list_size(HEADERS_LIMIT)

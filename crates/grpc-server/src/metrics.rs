@@ -22,6 +22,9 @@ impl Collector for Admission {
         for (bound, value) in [("peer", counters.refused_for_peer()), ("total", counters.refused_in_total())] {
             ConstCounter::new(value).encode(refused.encode_family(&[("bound", bound)])?)?;
         }
+        let help = "Connections that were ended because the peer broke a rule or a limit of HTTP/2";
+        let ended = encoder.encode_descriptor("connection_protocol_errors", help, None, MetricType::Counter)?;
+        ConstCounter::new(counters.protocol_errors()).encode(ended)?;
         let help = "Requests refused because their namespace had too many unfinished ones";
         let requests = encoder.encode_descriptor("unfinished_requests_refused", help, None, MetricType::Counter)?;
         ConstCounter::new(counters.refused_requests()).encode(requests)

@@ -2,6 +2,7 @@
 //! are plain processes on loopback. `DAPRCP_SCHEDULER=upstream` runs the tests with upstream's scheduler, which refuses
 //! jobs above 2 MiB.
 
+mod at_least_once;
 mod mixed;
 mod python_sdk;
 
@@ -13,6 +14,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use axum::extract::{self, DefaultBodyLimit};
+use axum::http::StatusCode;
 use axum::routing::post;
 use bytes::Bytes;
 use cluster::control_plane::helm::SCHEDULER_VARIABLE;
@@ -27,9 +29,13 @@ use programs::upstream::{Part, V1_18, V1_18_3};
 use programs::{former, samples};
 use serde_json::{Value, json};
 use testkit::free_port;
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpSocket};
 use tokio::time::{Instant, sleep, timeout};
 
+use self::at_least_once::{
+    a_burst_of_jobs_arrives_exactly_once, every_missed_tick_arrives_after_a_sidecar_was_away,
+    jobs_without_a_policy_outlast_a_restart_of_their_app,
+};
 use self::mixed::{
     placement_of_the_second_release_is_upgraded_and_rolled_back_in_mixed_clusters,
     schedulers_of_the_second_release_are_upgraded_and_rolled_back_under_load,
@@ -41,7 +47,12 @@ e2e::tests! {
         the_python_sdk_runs_a_reminder_a_job_and_a_workflow,
     ],
     PROCESSES.with(&[Daprd, SlowSync]).about(&[Scheduler]) => [no_job_is_acknowledged_before_its_fsync_has_returned],
-    PROCESSES.with(&[Daprd]).about(&[Scheduler]) => [jobs_with_data_of_5_and_64_mib_arrive],
+    PROCESSES.with(&[Daprd]).about(&[Scheduler]) => [
+        jobs_with_data_of_5_and_64_mib_arrive,
+        jobs_without_a_policy_outlast_a_restart_of_their_app,
+        every_missed_tick_arrives_after_a_sidecar_was_away,
+    ],
+    PROCESSES.with(&[Daprd]).timed().about(&[Scheduler]) => [a_burst_of_jobs_arrives_exactly_once],
     PROCESSES.with(&[Daprd]).about(&[Placement, Scheduler]) => [
         workflows_with_activity_inputs_of_5_and_64_mib_complete,
     ],
@@ -65,6 +76,7 @@ const MIB: usize = 1 << 20;
 /// More than the nine streams of a sidecar, so that each has a running job.
 const LONG_JOBS: usize = 18;
 const LONG: Duration = Duration::from_mins(1);
+const OUTAGE: Duration = Duration::from_secs(10);
 const PERIOD: Duration = Duration::from_secs(1);
 /// How long the majority is suspended.
 const PAUSE: Duration = Duration::from_secs(4);
@@ -92,7 +104,7 @@ struct Delivery {
     at: Instant,
     /// Size of the request's body.
     bytes: usize,
-    /// False while the call runs, and if the sidecar has cancelled it.
+    /// False while the call runs, if it has failed, and if the sidecar has cancelled it.
     is_finished: bool,
 }
 
@@ -109,16 +121,21 @@ impl Inbox {
         self.all().get(job).cloned().unwrap_or_default()
     }
 
-    /// Jobs whose names begin with `long` run for [`LONG`].
-    async fn receive(self, job: String, bytes: usize) {
+    /// Jobs whose names begin with `long` run for [`LONG`]. Those that begin with `outage` fail for [`OUTAGE`] after
+    /// their first attempt.
+    async fn receive(self, job: String, bytes: usize) -> StatusCode {
         let at = Instant::now();
         self.all().entry(job.clone()).or_default().push(Delivery { at, bytes, is_finished: false });
+        if job.starts_with("outage") && self.of(&job)[0].at.elapsed() < OUTAGE {
+            return StatusCode::SERVICE_UNAVAILABLE;
+        }
         if job.starts_with("long") {
             sleep(LONG).await;
         }
         for delivery in self.all().entry(job).or_default().iter_mut().filter(|delivery| delivery.at == at) {
             delivery.is_finished = true;
         }
+        StatusCode::OK
     }
 
     /// Waits for the first delivery of a job.
@@ -329,7 +346,10 @@ async fn with_scheduler(folder: &Path, test: impl AsyncFnOnce(&Stage) -> Result<
 }
 
 async fn with_setup(setup: Setup<'_>, test: impl AsyncFnOnce(&Stage) -> Result<()>) -> Result<()> {
-    let listener = TcpListener::bind("127.0.0.1:0").await?;
+    let socket = TcpSocket::new_v4()?;
+    socket.bind(([127, 0, 0, 1], 0).into())?;
+    // The sidecar opens up to 1,024 connections at once.
+    let listener = socket.listen(1024)?;
     let worker = Program::new("worker", samples::build(&Cache::of_user()?)?.join("payment-service"));
     let stage = Stage::start(listener.local_addr()?.port(), setup, worker.env("LISTEN", "127.0.0.1:0"))?;
     let outcome = tokio::select! {

@@ -85,6 +85,7 @@ impl Credentials {
         let endpoint = endpoint(address).map_err(|error| Status::unavailable(error.to_string()))?;
         let endpoint = endpoint
             .connect_timeout(DIAL_TIMEOUT)
+            .initial_connection_window_size(crate::transport::server::CONNECTION_WINDOW)
             .http2_keep_alive_interval(PING_INTERVAL)
             .keep_alive_timeout(PING_TIMEOUT)
             .keep_alive_while_idle(true);

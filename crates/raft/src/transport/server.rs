@@ -18,6 +18,9 @@ const PING_TIMEOUT: Duration = Duration::from_secs(3);
 const GRACE: Duration = Duration::from_secs(1);
 /// Concurrent requests on one connection. Members need only a few, and tonic has no limit by default.
 const STREAMS_PER_CONNECTION: u32 = 64;
+/// The largest window of an HTTP/2 connection. h2 ends a connection with too many small unread frames for its window,
+/// and a busy replica must not cause that. The windows of the streams still bound the unread bytes.
+pub(super) const CONNECTION_WINDOW: u32 = i32::MAX.unsigned_abs();
 /// Limits on reset streams, against clients that rapidly open and reset them. These are h2's defaults, which tonic
 /// would otherwise disable.
 const PENDING_RESETS: usize = 20;
@@ -77,6 +80,7 @@ where
     let served = tonic::transport::Server::builder()
         .layer(InterceptorLayer::new(with_stop))
         .max_concurrent_streams(STREAMS_PER_CONNECTION)
+        .initial_connection_window_size(CONNECTION_WINDOW)
         .http2_max_pending_accept_reset_streams(Some(PENDING_RESETS))
         .http2_max_local_error_reset_streams(Some(ERROR_RESETS))
         .http2_keepalive_interval(Some(PING_INTERVAL))
