@@ -37,7 +37,8 @@ pub struct Backup {
     /// A new file, a folder for a file with the date in its name, or - for standard output.
     #[arg(default_value = STANDARD)]
     path: PathBuf,
-    /// Number of dated backups to keep in the folder. Older ones are deleted after this backup.
+    /// Number of dated backups to keep in the folder. Older ones are deleted after this backup, but not the last
+    /// one before the jobs fell by more than half.
     #[arg(long, value_name = "NUMBER")]
     keep: Option<NonZeroUsize>,
     /// Read the file jobs.redb of a replica that does not run, or one that was set aside, instead of asking a scheduler.
@@ -162,7 +163,7 @@ impl Backup {
         let path = folder::dated(folder, clock::now());
         self.to_file(&path).await?;
         if let Some(keep) = self.keep {
-            folder::remove_oldest(&path, keep).map_err(about(folder))?;
+            folder::prune(&path, keep).map_err(about(folder))?;
         }
         // List the backups here, because the container image has no other program that could.
         for kept in folder::all_dated(folder).map_err(about(folder))? {
@@ -212,9 +213,12 @@ impl Restore {
         }
         let mut path = self.path.clone();
         if path.is_dir() {
-            let newest = folder::all_dated(&path).map_err(about(&path))?.pop();
-            path = newest.ok_or("it has no dated backup").map_err(about(&path))?;
+            let backups = folder::all_dated(&path).map_err(about(&path))?;
+            path = backups.last().ok_or("it has no dated backup").map_err(about(&path))?.clone();
             eprintln!("the newest backup is {}", path.display());
+            for fall in folder::describe_falls(&backups) {
+                eprintln!("warning: {fall}. If they were lost, restore that file too");
+            }
         }
         File::open(&path).map_err(about(&path))
     }

@@ -10,6 +10,8 @@ use jiff::Timestamp;
 use jiff::civil::DateTime;
 use tempfile::NamedTempFile;
 
+use crate::core::retention::{self, Fall};
+
 /// The `strftime` pattern for the name of a backup in a folder, with the time in UTC. The names sort chronologically.
 const DATED: &str = "jobs-%Y-%m-%dT%H-%M-%SZ.backup";
 /// The temporary name of a [`Draft`] has this prefix, and the suffix `DRAFT_SUFFIX`.
@@ -79,11 +81,25 @@ pub fn remove_abandoned_drafts(folder: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Deletes the oldest dated backups in the folder of `new`, until `keep` are left. `new` itself is always kept, even if
-/// a wrong clock made its name sort earlier.
-pub fn remove_oldest(new: &Path, keep: NonZeroUsize) -> io::Result<()> {
-    let others = all_dated(folder_of(new))?.into_iter().filter(|path| path != new);
-    others.rev().skip(keep.get() - 1).try_for_each(fs::remove_file)
+/// Reads each backup, and returns the number of its jobs; `None` if it is damaged.
+fn count_jobs(backups: &[PathBuf]) -> Vec<Option<u64>> {
+    backups.iter().map(|path| super::file::verify(File::open(path).ok()?).ok()).collect()
+}
+
+/// Deletes dated backups in the folder of `new`, until `keep` are left. `new` itself is always kept, even if a wrong
+/// clock made its name sort earlier.
+pub fn prune(new: &Path, keep: NonZeroUsize) -> io::Result<()> {
+    let mut backups = all_dated(folder_of(new))?;
+    backups.sort_by_key(|path| path == new);
+    retention::surplus(&count_jobs(&backups), keep).into_iter().try_for_each(|index| fs::remove_file(&backups[index]))
+}
+
+/// Describes each of these backups after which more than half of the jobs went.
+pub fn describe_falls(backups: &[PathBuf]) -> Vec<String> {
+    let describe = |Fall { index, before, after }| {
+        format!("{} is the last backup before the jobs fell from {before} to {after}", backups[index].display())
+    };
+    retention::falls(&count_jobs(backups)).into_iter().map(describe).collect()
 }
 
 #[cfg(test)]

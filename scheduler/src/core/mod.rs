@@ -8,6 +8,7 @@ pub mod cluster;
 mod delivery;
 mod model;
 mod now;
+pub mod retention;
 #[cfg(test)]
 pub(crate) mod sample;
 pub mod state;

@@ -338,6 +338,23 @@ async fn a_folder_keeps_its_newest_backups_and_all_other_files() {
 }
 
 #[tokio::test]
+async fn the_last_backup_before_a_loss_is_spared_and_named() {
+    let (backups, data) = (folder(), folder());
+    let dated = |year: u16| backups.path().join(format!("jobs-{year}-01-31T03-17-00Z.backup"));
+    run(&["backup", text(&dated(2001)), "--store", text(&former_store(data.path()))], &[]).await.expect("a backup");
+    let replica = Replica::start(&[]).await;
+    let empty = replica.backup().await;
+    for year in [2002, 2003] {
+        fs::write(dated(year), &empty).expect("a file");
+    }
+    run(&["backup", text(backups.path()), "--keep=2", &replica.address], &[]).await.expect("a backup");
+    assert!(dated(2001).exists() && names_in(backups.path()).len() == 2);
+    let (_, messages) = run(&["restore", "--check", text(backups.path())], &[]).await.expect("it is intact");
+    let named = format!("{} is the last backup before the jobs fell from 22 to 0", dated(2001).display());
+    assert!(messages.contains(&named), "{messages}");
+}
+
+#[tokio::test]
 async fn a_backup_that_is_not_read_ends_when_the_volume_becomes_short() {
     let replica = Replica::start(&[]).await;
     schedule_large(&replica.server.sidecar("app").await, &job_of(32 << 20)).await;
