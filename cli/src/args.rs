@@ -124,6 +124,12 @@ pub enum Command {
         /// Save and delete all jobs of upstream's scheduler first, as after a rollback. Otherwise no job is replaced or deleted.
         #[arg(long)]
         replace_jobs: bool,
+        /// After a rollback to upstream's scheduler: first write BACKUP, a new folder, from the stores on its volumes.
+        #[arg(long, conflicts_with_all = ["only", "replace_ca", "dry_run"])]
+        from_volumes: bool,
+        /// The scheduler's image that reads those stores; by default the one that last ran.
+        #[arg(long, requires = "from_volumes")]
+        image: Option<String>,
         /// Verify the backup and say what would be written where, but change nothing.
         #[arg(long)]
         dry_run: bool,

@@ -4,6 +4,7 @@
 mod etcd;
 mod files;
 mod records;
+mod volumes;
 
 use std::fs::{self, File};
 use std::io::{ErrorKind, Write as _};
@@ -23,6 +24,7 @@ use tonic::{Code, Status};
 use self::etcd::Etcd;
 use self::files::{complete, create, draft, next_chunk, sum, write};
 use self::records::{Format, JobsFile};
+pub use self::volumes::Readers;
 use crate::args::Part;
 use crate::cluster::{Cluster, DEFAULT_DAPR_NAMESPACE};
 use crate::core::backup::{
@@ -106,10 +108,13 @@ pub async fn save(cluster: &Cluster, folder: &Path, only: Option<Part>) -> Resul
 }
 
 #[derive(Clone, Copy)]
+#[expect(clippy::struct_excessive_bools, reason = "switches of the command")]
 pub struct Options {
     pub replace_ca: bool,
     pub replace_jobs: bool,
     pub dry_run: bool,
+    /// Whether to print the names of the jobs that the scheduler has already.
+    pub names_existing: bool,
 }
 
 /// A backup that is ready to be restored. For a folder, the checksums of the selected files have been verified.
@@ -269,7 +274,7 @@ impl<'a> Verified<'a> {
         ensure!(etcd.is_upstreams || !options.replace_jobs, only_upstream("--replace-jobs"));
         ensure!(etcd.is_upstreams || file.format != Format::Replaced, only_upstream(UPSTREAM_JOBS));
         if etcd.is_upstreams || file.format == Format::Export {
-            let restore = records::Restore { cluster, etcd, file };
+            let restore = records::Restore { cluster, etcd, file, names_existing: options.names_existing };
             return Box::pin(restore.run(options.replace_jobs, options.dry_run)).await;
         }
         if options.dry_run {

@@ -119,27 +119,41 @@ pub async fn run(Args { command, connection: mut flags }: Args, plugin: String) 
             let cluster = connect(&flags).await?;
             // On a signal the backup's future is dropped. That removes the unfinished folder, which contains the CA's
             // private key.
-            tokio::select! {
-                biased;
-                Ok(()) = interruption() => Err(anyhow!("interrupted")),
-                saved = backup::save(&cluster, &folder, only) => saved.map(|()| 0),
-            }
+            unless_interrupted(backup::save(&cluster, &folder, only)).await.map(|()| 0)
         }
-        Command::Restore { folder, only, replace_ca, replace_jobs, dry_run } => {
+        Command::Restore { folder, only, replace_ca, replace_jobs, dry_run, from_volumes, image } => {
+            if from_volumes {
+                Box::pin(save_from_volumes(&connect(&flags).await?, &folder, image.as_deref())).await?;
+            }
             let backup = backup::Verified::open(&folder, only)?;
             if flags.dapr_namespace.is_none() {
                 flags.dapr_namespace = Some(backup.origin()?);
             }
-            backup
-                .restore(&connect(&flags).await?, backup::Options { replace_ca, replace_jobs, dry_run })
-                .await
-                .map(|()| 0)
+            let options = backup::Options { replace_ca, replace_jobs, dry_run, names_existing: from_volumes };
+            let restored = async { backup.restore(&connect(&flags).await?, options).await };
+            // A signal no longer ends the process by itself once the volumes have been read.
+            unless_interrupted(restored).await.map(|()| 0)
         }
         Command::Upgrade { step } => Box::pin(upgrade(&flags, step)).await.map(|()| 0),
         Command::Ui { port } => ui::serve(connect(&flags).await?, &flags, port).await.map(|()| 0),
         Command::Version { client, output } => version((!client).then_some(&flags), plugin, output).await,
         Command::Completion => write(complete::SCRIPT).map(|()| 0),
         Command::Complete { words } => write(&complete::answer(&words).await).map(|()| 0),
+    }
+}
+
+async fn save_from_volumes(cluster: &Cluster, folder: &std::path::Path, image: Option<&str>) -> Result<()> {
+    let readers = backup::Readers::new(cluster, image);
+    let saved = unless_interrupted(readers.save(folder)).await;
+    readers.remove().await;
+    saved
+}
+
+async fn unless_interrupted(work: impl Future<Output = Result<()>>) -> Result<()> {
+    tokio::select! {
+        biased;
+        Ok(()) = interruption() => Err(anyhow!("interrupted")),
+        done = work => done,
     }
 }
 

@@ -43,6 +43,8 @@ pub struct Restore<'a> {
     pub cluster: &'a Cluster,
     pub etcd: Etcd,
     pub file: &'a JobsFile,
+    /// Whether to print the names of the jobs that the scheduler has already.
+    pub names_existing: bool,
 }
 
 fn name_of(record: &Record) -> String {
@@ -167,7 +169,12 @@ impl Restore<'_> {
         {
             match outcome {
                 Stored::Yes => stored += 1,
-                Stored::Exists => existing += 1,
+                Stored::Exists => {
+                    existing += 1;
+                    if self.names_existing {
+                        eprintln!("both have, and upstream's stays: {}", printable(&name));
+                    }
+                }
                 Stored::Unfit => unfit.push(name),
             }
         }

@@ -11,6 +11,7 @@ pub mod graph;
 pub mod health;
 pub mod history;
 pub mod jobs;
+pub mod left_stores;
 pub mod output;
 pub mod proxy;
 pub mod repository;

@@ -156,10 +156,16 @@ async fn there_and_back(trial: &Trial) -> Result<()> {
     };
     messages(trial, &["backup", folder, "--only=jobs"], 0).await?;
     restore(&[folder, "--replace-jobs"], 2, "only for upstream's scheduler").await?;
+    restore(&[&format!("{folder}-early"), "--from-volumes"], 2, "still runs").await?;
     UPSTREAM.change(trial, Change::Rollback, values.path()).await?;
 
     restore(&[folder, "--replace-jobs", "--dry-run"], 0, "in upstream's scheduler: 2").await?;
-    restore(&[folder], 0, "existing: 1\n").await?;
+    // Without the backup, as after a rollback that nobody has prepared.
+    let (left, both) =
+        (&parent.path().join("left").display().to_string(), "upstream's stays: app||way-back||sleeper||changed\n");
+    let printed = restore(&[left, "--from-volumes"], 0, both).await?;
+    ensure!(printed.contains("existing: 1\n") && !printed.contains("warning"), "not all stores were read");
+    restore(&[folder], 0, "jobs stored: 0,").await?;
     let printed = restore(&[folder, "--replace-jobs"], 0, "existing: 0\n").await?;
     let sidecar = &start_app(trial).await?;
     ensure!(!arrive(trial, sidecar, &due).await?.contains_key("ticked"), "a finished tick was delivered again");

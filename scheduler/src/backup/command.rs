@@ -47,6 +47,9 @@ pub struct Backup {
     /// Save the jobs that are readable although that store is damaged, and say what is lost.
     #[arg(long, requires = "store")]
     salvage: bool,
+    /// Also say at which term and index that store ends. Of several replicas, the one with the highest is the newest.
+    #[arg(long, requires = "store", conflicts_with = "salvage")]
+    position: bool,
     #[command(flatten)]
     connection: Connection,
 }
@@ -174,10 +177,19 @@ impl Backup {
 
     async fn save(&self, output: File) -> Result<u64, BoxError> {
         let save = if self.salvage { offline::salvage } else { offline::save };
-        match self.store.clone() {
-            Some(store) => spawn_blocking(move || save(&store, output)).await?,
-            None => self.connection.with_client(async |client| client.save(output).await).await,
-        }
+        let Some(store) = self.store.clone() else {
+            return self.connection.with_client(async |client| client.save(output).await).await;
+        };
+        let has_position = self.position;
+        let read = move || {
+            let jobs = save(&store, output)?;
+            if has_position {
+                let (term, index) = offline::position(&store)?;
+                eprintln!("term: {term}, index: {index}");
+            }
+            Ok(jobs)
+        };
+        spawn_blocking(read).await?
     }
 }
 

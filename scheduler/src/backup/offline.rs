@@ -42,6 +42,11 @@ pub fn save(store: &Path, output: impl Write) -> Result<u64, BoxError> {
     Ok(jobs)
 }
 
+/// The term and the index at which the log of a store ends. Blocks on the disk.
+pub fn position(store: &Path) -> Result<(u64, u64), BoxError> {
+    Ok(Store::open_to_read(store)?.position()?)
+}
+
 /// Loads the jobs of `store`, and writes the backup. `linked` is the corresponding path in the temporary folder of
 /// symbolic links, through which the jobs are read.
 fn write(store: &Path, opened: &Store, linked: &Path, output: impl Write) -> Result<u64, BoxError> {

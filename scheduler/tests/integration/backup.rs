@@ -281,6 +281,8 @@ async fn a_store_of_format_1_that_was_set_aside_gives_the_recorded_backup_every_
         assert_eq!(messages, "jobs saved: 22\n");
         assert!(backup == fs::read(GOLDEN).expect("a file"));
     }
+    let (_, messages) = run(&["backup", "--position", "--store", text(&store)], &[]).await.expect("a backup");
+    assert!(messages.starts_with("term: ") && !messages.contains("index: 0"), "{messages}");
 }
 
 #[tokio::test]

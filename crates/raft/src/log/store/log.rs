@@ -50,6 +50,13 @@ impl Store {
         Ok(entries)
     }
 
+    /// The term and the index of the last entry. Of a cluster's members, the one with the highest has all that is
+    /// committed. Blocks.
+    pub fn position(&self) -> Result<(u64, u64), StorageError> {
+        let last = self.log_state().map_err(|error| self.failed(error))?.last_log_id;
+        Ok(last.map_or((0, 0), |id| (id.leader_id.term.0, id.index)))
+    }
+
     pub(super) fn log_state(&self) -> Io<LogState<Types>> {
         let purged = self.get(PURGED)?.map(codec::read_log_id);
         Ok(LogState { last_purged_log_id: purged, last_log_id: self.last()?.map(|entry| entry.log_id).or(purged) })
