@@ -8,10 +8,12 @@ import (
 	"sync/atomic"
 	"time"
 
+	common "github.com/dapr/dapr/pkg/proto/common/v1"
 	api "github.com/dapr/dapr/pkg/proto/scheduler/v1"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/connectivity"
 	"google.golang.org/protobuf/types/known/anypb"
+	"google.golang.org/protobuf/types/known/durationpb"
 )
 
 const (
@@ -48,7 +50,7 @@ type client struct {
 }
 
 // Start begins to call all replicas. Jobs are received from all of them too, or with followsLists from the listed ones.
-func Start(connections []*grpc.ClientConn, followsLists bool) *Load {
+func Start(connections []*grpc.ClientConn, followsLists, hasClockJumps bool) *Load {
 	ctx, stop := context.WithCancel(context.Background())
 	l := &Load{stopped: ctx.Done(), stop: stop}
 	l.Ledger.stored, l.Ledger.misses = map[string]time.Time{}, map[string]Miss{}
@@ -57,6 +59,9 @@ func Start(connections []*grpc.ClientConn, followsLists bool) *Load {
 		l.clients = append(l.clients, c)
 		go c.stayConnected()
 	}
+	l.Deliveries.hasClockJumps = hasClockJumps
+	l.Deliveries.startSidecar()
+	go l.Deliveries.disturb(l.stopped)
 	if followsLists {
 		go l.Deliveries.followLists(l.clients)
 	} else {
@@ -182,6 +187,18 @@ func (l *Load) Finish() error {
 type job struct {
 	app, name, due, data string
 	overwrites           bool
+	// Only for a recurring job.
+	schedule, ttl string
+	repeats       uint32
+	neverGivesUp  bool
+}
+
+// optional returns nil for the zero value.
+func optional[T comparable](value T) *T {
+	if value == *new(T) {
+		return nil
+	}
+	return &value
 }
 
 func metadata(app string) *api.JobMetadata {
@@ -190,7 +207,12 @@ func metadata(app string) *api.JobMetadata {
 }
 
 func (c client) put(ctx context.Context, j job) error {
-	content := &api.Job{DueTime: &j.due, Data: &anypb.Any{Value: []byte(j.data)}}
+	content := &api.Job{DueTime: optional(j.due), Data: &anypb.Any{Value: []byte(j.data)}}
+	content.Schedule, content.Ttl, content.Repeats = optional(j.schedule), optional(j.ttl), optional(j.repeats)
+	if j.neverGivesUp {
+		retries := &common.JobFailurePolicyConstant{Interval: durationpb.New(time.Second)}
+		content.FailurePolicy = &common.JobFailurePolicy{Policy: &common.JobFailurePolicy_Constant{Constant: retries}}
+	}
 	_, err := c.ScheduleJob(ctx, &api.ScheduleJobRequest{Name: j.name, Job: content, Metadata: metadata(j.app), Overwrite: j.overwrites})
 	return err
 }

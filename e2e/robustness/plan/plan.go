@@ -83,6 +83,12 @@ type Episode struct {
 	IsUndisturbed bool
 }
 
+// Has tells whether an episode has a fault of this kind.
+func (p Plan) Has(kind Kind) bool {
+	isOfKind := func(f Fault) bool { return f.Kind == kind }
+	return slices.ContainsFunc(p.Episodes, func(e Episode) bool { return slices.ContainsFunc(e.Faults, isOfKind) })
+}
+
 // Plan is all that a seed decides.
 type Plan struct {
 	Seed     uint64

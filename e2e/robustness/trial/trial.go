@@ -104,7 +104,7 @@ func start(p plan.Plan, programs []string, folder string) (*trial, error) {
 		connections = append(connections, r.Dial())
 	}
 	if p.Service == "scheduler" {
-		t.jobs = jobs.Start(connections, p.HasOneReplicaPerSidecar)
+		t.jobs = jobs.Start(connections, p.HasOneReplicaPerSidecar, p.Has(plan.ClockJump))
 		t.probe, t.lastWrite = t.jobs.Probe, t.jobs.Ledger.LastWrite
 	} else {
 		load := hosts.Start(connections)
