@@ -14,7 +14,6 @@ pub mod timeline;
 use anyhow::{Context, Result};
 use futures::future::try_join_all;
 use programs::progress::say;
-use tokio::task::JoinSet;
 
 use self::bounds::Fault;
 use self::calls::{Caller, RATE};
@@ -32,8 +31,6 @@ pub struct Traffic {
     new_jobs: NewJobs,
     began: i64,
     events: Vec<Event>,
-    /// Ends when it is dropped.
-    _repeating_turns: JoinSet<()>,
 }
 
 impl Traffic {
@@ -55,8 +52,7 @@ impl Traffic {
             .context("before the first fault")?;
         caller.start(RATE).await?;
         let new_jobs = apps.last().context("no application gets jobs")?.keep_scheduling().await?;
-        let repeating_turns = apps.iter().cloned().map(JobApp::repeat_dropped_turns).collect();
-        Ok(Self { caller, apps, new_jobs, began: now(), events: Vec::new(), _repeating_turns: repeating_turns })
+        Ok(Self { caller, apps, new_jobs, began: now(), events: Vec::new() })
     }
 
     /// The sidecars that get jobs. The last one also schedules new ones.

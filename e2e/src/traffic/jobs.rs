@@ -1,12 +1,10 @@
 //! An application that needs the scheduler all the time, and records what arrives.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use cluster::access::{Access, Port};
 use cluster::{nodes, wait_for};
-use programs::progress::say;
 use programs::upstream::Release;
 use serde_json::{Value, json};
 
@@ -21,9 +19,6 @@ const STORED: usize = 10;
 /// New jobs stay in the store for longer than a pod needs to be replaced.
 const DUE_MS: i64 = 15_000;
 const WORKFLOWS: &str = "/v1.0/workflows/dapr";
-/// daprd logs this when it drops the answer to a turn of a workflow.
-const DROPPED_ANSWER: &str = "Ignoring complete task which no longer exists: unknown instance ID";
-const READ_LOG_EVERY: Duration = Duration::from_secs(2);
 
 /// Has one pod, whose node stays when workers fail.
 #[derive(Clone)]
@@ -153,28 +148,6 @@ impl JobApp {
         let name = |of| if of == Recurring::Workflow { self.workflow.clone() } else { name_of(of) };
         let series = |&of| Series { of, sidecar, arrivals: all.remove(&name(of)).unwrap_or_default() };
         Ok(self.gets.iter().map(series).collect())
-    }
-
-    /// Outside of this code: daprd may take the answer to a cancelled turn for that to the next one (docs/limits.md#jobs).
-    /// An event repeats the turn. It does not replace a timer or an activity that the scheduler has lost.
-    pub(super) async fn repeat_dropped_turns(self) {
-        let mut checked_until = now();
-        while self.gets.contains(&Recurring::Workflow) {
-            tokio::time::sleep(READ_LOG_EVERY).await;
-            let began = now();
-            // A fault may keep the log or the workflow away. The next round then reads these lines again.
-            if self.repeat_turn_dropped_since(checked_until).await.is_ok() {
-                checked_until = began;
-            }
-        }
-    }
-
-    async fn repeat_turn_dropped_since(&self, time: i64) -> Result<()> {
-        if !self.sidecar.log_of_last(Some((now() - time) / 1_000 + 1)).await?.contains(DROPPED_ANSWER) {
-            return Ok(());
-        }
-        say(format!("daprd {} has dropped a turn of its workflow, which therefore gets an event", self.version));
-        self.ask("POST", &format!("{WORKFLOWS}/{}/raiseEvent/any", self.workflow), Some(&json!({}))).await
     }
 
     pub(super) async fn gets_everything_after(&self, time: i64, with_actors: bool) -> Result<()> {

@@ -34,12 +34,7 @@ impl Sidecar {
 
     /// Returns the log of the current container.
     pub async fn log(&self) -> Result<String> {
-        self.log_of_last(None).await
-    }
-
-    /// The same, limited to the last seconds.
-    pub async fn log_of_last(&self, since_seconds: Option<i64>) -> Result<String> {
-        let of_daprd = LogParams { container: Some("daprd".to_owned()), since_seconds, ..LogParams::default() };
+        let of_daprd = LogParams { container: Some("daprd".to_owned()), ..LogParams::default() };
         let pods = Api::<Pod>::namespaced(self.access.client(), &self.namespace);
         pods.logs(&self.pod, &of_daprd).await.with_context(|| format!("read the log of the sidecar of {}", self.pod))
     }

@@ -5,6 +5,7 @@
 mod at_least_once;
 mod mixed;
 mod python_sdk;
+mod turns;
 
 use std::collections::BTreeMap;
 use std::os::unix::fs::PermissionsExt;
@@ -41,6 +42,7 @@ use self::mixed::{
     schedulers_of_the_second_release_are_upgraded_and_rolled_back_under_load,
 };
 use self::python_sdk::the_python_sdk_runs_a_reminder_a_job_and_a_workflow;
+use self::turns::no_workflow_stands_still_after_its_sidecar_has_reconnected;
 
 e2e::tests! {
     PROCESSES.with(&[Daprd, PythonSdk]).about(&[Placement, Scheduler]) => [
@@ -53,6 +55,9 @@ e2e::tests! {
         every_missed_tick_arrives_after_a_sidecar_was_away,
     ],
     PROCESSES.with(&[Daprd]).timed().about(&[Scheduler]) => [a_burst_of_jobs_arrives_exactly_once],
+    PROCESSES.with(&[Daprd]).timed().about(&[Placement, Scheduler]) => [
+        no_workflow_stands_still_after_its_sidecar_has_reconnected,
+    ],
     PROCESSES.with(&[Daprd]).about(&[Placement, Scheduler]) => [
         workflows_with_activity_inputs_of_5_and_64_mib_complete,
     ],
@@ -332,12 +337,16 @@ impl Stage {
     }
 }
 
+/// The folder of the scheduler that is tested.
+fn scheduler_folder() -> Result<PathBuf> {
+    match std::env::var(SCHEDULER_VARIABLE).as_deref() {
+        Ok("upstream") => V1_18_3.build(&Cache::of_user()?, Part::Scheduler),
+        _ => programs::ours::programs(),
+    }
+}
+
 async fn with_stage(test: impl AsyncFnOnce(&Stage) -> Result<()>) -> Result<()> {
-    let folder = match std::env::var(SCHEDULER_VARIABLE).as_deref() {
-        Ok("upstream") => V1_18_3.build(&Cache::of_user()?, Part::Scheduler)?,
-        _ => programs::ours::programs()?,
-    };
-    with_scheduler(&folder, test).await
+    with_scheduler(&scheduler_folder()?, test).await
 }
 
 async fn with_scheduler(folder: &Path, test: impl AsyncFnOnce(&Stage) -> Result<()>) -> Result<()> {

@@ -18,14 +18,16 @@ mod import_wait;
 mod in_flight_limit;
 mod invariants;
 mod refill;
+mod turn_pause;
 mod windows;
 
 use std::collections::HashSet;
 use std::mem;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 
 use super::event::{Command, Event};
 use super::job_queues::JobQueues;
@@ -45,6 +47,7 @@ use import_wait::ImportWait;
 use in_flight_limit::InFlightLimit;
 pub use in_flight_limit::MAX_IN_FLIGHT;
 pub use invariants::Violation;
+use turn_pause::TurnPause;
 use windows::Windows;
 
 /// Maximum number of jobs that one step delivers, so that many due jobs do not delay other events.
@@ -55,6 +58,8 @@ pub const SIZE_AT_ONCE: usize = 1 << 20;
 /// The default window: how many bytes of jobs the queue of one destination holds in memory. Beyond that, the latest
 /// jobs stay on disk. When less than a quarter of the window is left, another quarter is read.
 pub const WINDOW: usize = 8 << 20;
+/// The clock has jumped if it differs from the uptime by more than this since the last step.
+const JUMP: SignedDuration = SignedDuration::from_mins(1);
 
 /// The delivery state of the leader. A new one is created for each leadership.
 #[derive(Debug)]
@@ -73,8 +78,12 @@ pub struct Dispatcher {
     in_flight_limit: InFlightLimit,
     handover: Handover,
     import: ImportWait,
+    turn_pause: TurnPause,
     /// The wall clock at the last step.
     clock: Timestamp,
+    uptime: Duration,
+    /// The times that the clock has left out in its last jump. It is empty after a jump back.
+    jump: Range<Timestamp>,
     commands: Vec<Command>,
 }
 
@@ -93,7 +102,10 @@ impl Dispatcher {
             in_flight_limit: InFlightLimit::of(MAX_IN_FLIGHT),
             handover: Handover::until(now.uptime + hold),
             import: ImportWait::default(),
+            turn_pause: TurnPause::new(now),
             clock: now.clock,
+            uptime: now.uptime,
+            jump: now.clock..now.clock,
             commands: Vec::new(),
         }
     }
@@ -132,7 +144,11 @@ impl Dispatcher {
 
     /// Handles an event, then delivers due jobs.
     pub fn step(&mut self, now: Now, event: Event) -> Vec<Command> {
-        self.clock = now.clock;
+        let expected = self.clock.saturating_add(now.uptime.saturating_sub(self.uptime)).unwrap_or(now.clock);
+        if now.clock.duration_since(expected).abs() > JUMP {
+            self.jump = expected..now.clock;
+        }
+        (self.clock, self.uptime) = (now.clock, now.uptime);
         self.handle(now.uptime, event);
         self.end_holds(now.uptime);
         while let Some(destination) = self.windows.next_due(self.clock) {
@@ -187,7 +203,12 @@ impl Dispatcher {
         let due = self.queues.next_at().into_iter().chain(self.windows.next_at()).min();
         let due = due.map(|due| Duration::try_from(due.duration_since(now.clock)).unwrap_or_default());
         let is_holding = self.handover.held().next().is_some() || self.limiter.is_closed();
-        let ends = [is_holding.then(|| self.handover.end()), self.streams.next_loss(), self.import.end()];
+        let ends = [
+            is_holding.then(|| self.handover.end()),
+            self.streams.next_loss(),
+            self.import.end(),
+            self.turn_pause.end(),
+        ];
         let limit = ends.into_iter().flatten().min().map(|limit| limit.saturating_sub(now.uptime));
         due.into_iter().chain(limit).min()
     }
@@ -211,10 +232,12 @@ impl Dispatcher {
             }
             for _ in 0..MAX_AT_ONCE {
                 let Some(job) = self.handover.release_next() else { break };
-                let destination = job.spec.target.destination.clone();
-                self.queues.insert(job);
-                self.trim(&destination);
+                self.release(job);
             }
+        }
+        for _ in 0..MAX_AT_ONCE {
+            let Some(job) = self.turn_pause.release_next(now) else { break };
+            self.release(job);
         }
         for destination in self.handover.take_postponed() {
             self.plan_read(&destination);
@@ -224,6 +247,13 @@ impl Dispatcher {
         while let Some(stream) = self.streams.take_lost(now) {
             self.close(stream);
         }
+    }
+
+    /// Queues a job that was held back.
+    fn release(&mut self, job: Arc<Job>) {
+        let destination = job.spec.target.destination.clone();
+        self.queues.insert(job);
+        self.trim(&destination);
     }
 
     /// Makes the queues of these destinations try their first job again.
@@ -269,6 +299,10 @@ impl Dispatcher {
         if self.deliveries.is_running(job.version) {
             self.deliveries.set_next(job);
             // The limiter may have admitted this job, and then has room for another one.
+            self.admit_next(&limit);
+            return None;
+        }
+        if self.streams.is_before_1_19(stream) && self.turn_pause.holds(&job, self.uptime) {
             self.admit_next(&limit);
             return None;
         }
@@ -336,9 +370,7 @@ impl Dispatcher {
         let Some(job) = self.finish(trigger) else { return };
         let suspended = Progress::parked(job.progress.counter.next(job.progress.tick));
         let mut progress = job.spec.plan.settle(&job.progress, outcome, self.clock).unwrap_or(Some(suspended));
-        if let Some(next) = progress.filter(|_| is_janitor(&job.spec))
-            && let Some(skipped) = job.spec.plan.without_backlog(&next, self.clock)
-        {
+        if let Some(skipped) = progress.and_then(|next| self.without_useless_ticks(&job, &next)) {
             self.commands.push(Command::Skipped { key: job.spec.key.clone() });
             progress = Some(skipped);
         }
@@ -351,6 +383,12 @@ impl Dispatcher {
         self.commands.push(Command::Propose(record, rewritten));
     }
 
+    /// Skips a long backlog of ticks that no app waits for: those of a janitor, and those that the clock has left out.
+    fn without_useless_ticks(&self, job: &Job, next: &Progress) -> Option<Progress> {
+        let left_out = self.jump.contains(&next.tick).then_some(self.jump.end);
+        job.spec.plan.without_backlog(next, if is_janitor(&job.spec) { self.clock } else { left_out? })
+    }
+
     fn apply(&mut self, Change { before, after }: Change) {
         // An import may write the progress that a job already has. Nothing changes then.
         if let (Some(before), Some(after)) = (&before, &after)
@@ -358,6 +396,10 @@ impl Dispatcher {
             && !self.resting.contains(&after.trigger())
         {
             return;
+        }
+        if let Some(new) = after.as_ref().filter(|after| before.as_ref().is_none_or(|job| job.version != after.version))
+        {
+            self.turn_pause.note_new(new);
         }
         let waited = before.filter(|job| self.forget(job)).map(|job| job.version);
         let Some(job) = after else { return };
@@ -397,7 +439,7 @@ impl Dispatcher {
 
     /// Removes a job from wherever it waits.
     fn remove_waiting(&mut self, job: &Job) {
-        if self.handover.remove(job) {
+        if self.handover.remove(job) || self.turn_pause.remove(job) {
             return;
         }
         if self.limiter.remove(job) {

@@ -47,6 +47,13 @@ pub struct Watch {
     pub actor_address: Option<Arc<str>>,
 }
 
+impl Watch {
+    /// Whether a sidecar that hosts actors is older than Dapr 1.19.
+    pub(in crate::core) fn is_before_1_19(&self) -> bool {
+        self.actor_address.is_none()
+    }
+}
+
 #[derive(Debug)]
 pub(in crate::core) struct Stream {
     pub watch: Arc<Watch>,
@@ -174,6 +181,10 @@ impl Streams {
         let watch = stream.watch.clone();
         self.update_consumers(id);
         Some(watch)
+    }
+
+    pub fn is_before_1_19(&self, id: StreamId) -> bool {
+        self.open.get(&id).is_some_and(|stream| stream.watch.is_before_1_19())
     }
 
     /// Adds a delivery to a stream.

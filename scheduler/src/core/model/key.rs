@@ -36,7 +36,7 @@ pub struct Destination {
 }
 
 /// The app or the actor that a job is for.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Target {
     pub destination: Destination,
     /// Id of the actor; empty for jobs of an app.

@@ -53,6 +53,10 @@ impl Dispatcher {
     pub(super) fn close(&mut self, id: StreamId) {
         let Some(stream) = self.streams.close(id) else { return };
         self.remove_limits(&stream.watch);
+        if stream.watch.is_before_1_19() && !stream.in_flight.is_empty() {
+            let jobs = stream.in_flight.iter().filter_map(|trigger| self.deliveries.job(trigger));
+            self.turn_pause.interrupt(jobs, self.uptime);
+        }
         self.take_back(&stream.in_flight);
         self.close_windows(&stream.watch);
     }

@@ -76,6 +76,10 @@ impl Deliveries {
         self.in_flight.contains_key(trigger)
     }
 
+    pub fn job(&self, trigger: &Trigger) -> Option<&Arc<Job>> {
+        self.in_flight.get(trigger).map(|delivery| &delivery.job)
+    }
+
     /// Marks a delivery as stale, because its job has changed in the log. Returns false if that delivery is not in
     /// flight.
     pub fn set_stale(&mut self, trigger: &Trigger) -> bool {

@@ -25,10 +25,11 @@ pub enum Violation {
 }
 
 impl Dispatcher {
-    /// All jobs that wait in memory: held back by a new leader, queued, at a concurrency limit, or behind an earlier
+    /// All jobs that wait in memory: held back by a new leader or for a pause, queued, at a concurrency limit, or behind an earlier
     /// delivery.
     pub fn waiting(&self) -> impl Iterator<Item = &Arc<Job>> {
-        self.handover.held().chain(self.queues.jobs()).chain(self.limiter.waiting()).chain(self.deliveries.waiting())
+        let held = self.handover.held().chain(self.turn_pause.held());
+        held.chain(self.queues.jobs()).chain(self.limiter.waiting()).chain(self.deliveries.waiting())
     }
 
     /// All jobs that are in flight.
