@@ -25,16 +25,18 @@ fn hosts(server: &Server) -> String {
 /// A replica sets a log aside that it cannot read, and starts without one, so only the tables show a success.
 #[tokio::test]
 async fn a_log_of_an_earlier_release_has_all_hosts_and_the_versions_of_their_tables() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let log = File::create(folder.path().join("raft.redb")).expect("a file");
-    let unpacked = Command::new("gzip").arg("-dc").arg(golden("d72941c6/killed.redb.gz")).stdout(log).status();
-    assert!(unpacked.expect("gzip runs").success());
-    let expected = fs::read_to_string(golden("d72941c6/killed.txt")).expect("a list");
-    let path = format!("--raft-logstore-path={}", folder.path().display());
-    for start in ["upgraded", "restarted"] {
-        // The hosts do not connect again, and must not expire during the test.
-        let server = Server::alone(&[&path, "--disseminate-hold=1h"]).await;
-        assert_eq!(hosts(&server), expected, "{start}");
-        server.kill().await;
+    for commit in ["f76a02a5", "d72941c6"] {
+        let folder = tempfile::tempdir().expect("a folder");
+        let log = File::create(folder.path().join("raft.redb")).expect("a file");
+        let unpacked = Command::new("gzip").arg("-dc").arg(golden(commit).join("killed.redb.gz")).stdout(log).status();
+        assert!(unpacked.expect("gzip runs").success());
+        let expected = fs::read_to_string(golden(commit).join("killed.txt")).expect("a list");
+        let path = format!("--raft-logstore-path={}", folder.path().display());
+        for start in ["upgraded", "restarted"] {
+            // The hosts do not connect again, and must not expire during the test.
+            let server = Server::alone(&[&path, "--disseminate-hold=1h"]).await;
+            assert_eq!(hosts(&server), expected, "{commit}, {start}");
+            server.kill().await;
+        }
     }
 }

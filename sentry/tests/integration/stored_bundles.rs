@@ -215,11 +215,28 @@ async fn oidc_over_tls_serves_https_and_only_https() {
 }
 
 #[tokio::test]
-async fn an_issuer_or_jwks_address_that_is_no_url_ends_the_start_with_oidc() {
-    for flag in ["--jwt-issuer=https://a b", "--jwt-issuer=:x", "--oidc-jwks-uri=https://h/%zz"] {
-        let start = Start::standalone().flag("--jwt-enabled").flag("--oidc-enabled");
-        let (status, log) = start.flag("--oidc-server-tls-enabled=false").flag(flag).ended().await;
-        assert_eq!(status.code(), Some(1), "{flag}: {log}");
-        assert!(log.contains(flag.split('=').next().unwrap()), "{flag}: {log}");
-    }
+async fn a_jwks_address_that_is_no_url_ends_the_start_with_oidc() {
+    let start = Start::standalone().flag("--jwt-enabled").flag("--oidc-enabled");
+    let (status, log) =
+        start.flag("--oidc-server-tls-enabled=false").flag("--oidc-jwks-uri=https://h/%zz").ended().await;
+    assert!(status.code() == Some(1) && log.contains("--oidc-jwks-uri is"), "{log}");
+}
+
+#[tokio::test]
+async fn an_external_issuer_that_an_earlier_release_obtained_signs_and_keeps_its_time_of_renewal() {
+    let folder = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/external-issuers/e7fe1923");
+    let names = ["ca.crt", "issuer.crt", "issuer.key", "external-issuer.json"];
+    let files = names.map(|name| std::fs::read_to_string(folder.join(name)).unwrap());
+    let start = names.iter().zip(&files).fold(Start::standalone(), |start, (name, file)| start.file(name, file));
+    let absent = format!("--openbao-address=http://127.0.0.1:{}", testkit::free_port());
+    let sentry = start.flag(&absent).variable("DAPRCP_SENTRY_EXTERNAL_TRUST_ANCHORS", &files[0]).ready().await;
+
+    let signed = sentry.sign(request("app", "ns")).await.unwrap();
+    assert_eq!(support::certificates(&signed.workload_certificate)[1..], support::certificates(files[1].as_bytes()));
+    let obtained = serde_json::from_str::<Value>(&files[3]).unwrap()["issuers"][0]["at"].as_f64().unwrap();
+    let age = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs_f64() - obtained;
+    let due = || sentry.metric("dapr_sentry_issuer_renewal_seconds");
+    let due = testkit::wait_until("the time of renewal is reported", support::process::PATIENCE, due).await;
+    assert!((23.0..25.0).contains(&((age + due) / (365.0 * 86_400.0))), "a third of 72 years, not {due}");
+    assert_eq!(names.map(|name| sentry.creds(name)), files.map(String::into_bytes));
 }

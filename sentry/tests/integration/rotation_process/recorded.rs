@@ -17,8 +17,8 @@ struct Recorded {
 }
 
 impl Recorded {
-    async fn in_phase(phase: &str) -> Self {
-        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/rotations/d72941c6");
+    async fn in_phase(commit: &str, phase: &str) -> Self {
+        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/rotations").join(commit);
         let read = |name: &str| std::fs::read(folder.join(name)).unwrap();
         let api = Api::start().await;
         for (plural, kind) in [("secrets", "secret"), ("configmaps", "configmap")] {
@@ -49,7 +49,11 @@ impl Recorded {
 
 #[tokio::test]
 async fn the_issuer_that_an_earlier_release_announced_begins_to_sign() {
-    let recorded = Recorded::in_phase("announce").await;
+    tokio::join!(begins_to_sign("7331faef"), begins_to_sign("d72941c6"));
+}
+
+async fn begins_to_sign(commit: &str) {
+    let recorded = Recorded::in_phase(commit, "announce").await;
     let announced = recorded.secret(["next-issuer.crt", "next-issuer.key", "ca.crt", "jwt.key", "jwks.json"]);
     let published = recorded.api.bundle("configmaps")["data"].clone();
     let _sentry = recorded.signing_sentry().await;
@@ -59,7 +63,11 @@ async fn the_issuer_that_an_earlier_release_announced_begins_to_sign() {
 
 #[tokio::test]
 async fn the_old_root_of_an_earlier_releases_rotation_is_retired_when_no_pod_needs_it() {
-    let recorded = Recorded::in_phase("sign").await;
+    tokio::join!(retires_the_old_root("7331faef"), retires_the_old_root("d72941c6"));
+}
+
+async fn retires_the_old_root(commit: &str) {
+    let recorded = Recorded::in_phase(commit, "sign").await;
     let (api, kept) = (&recorded.api, ["issuer.key", "jwt.key", "jwks.json"]);
     let (both, before) = (anchors(api), recorded.secret(kept));
     let sentry = recorded.signing_sentry().await;
