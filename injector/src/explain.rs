@@ -8,11 +8,13 @@ mod values;
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
-use std::io::{self, Read, Write as _};
+use std::fs::File;
+use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::Parser;
+use literals::text_file;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -193,6 +195,11 @@ fn verdict(reviewed: &Reviewed) -> String {
     }
 }
 
+/// The configuration that `explain` assumes for the chart with these Helm values in this namespace.
+pub fn assumed_config(values: Vec<Value>, namespace: &str) -> Result<Config, ConfigError> {
+    config(&ChartSettings::of(values, namespace))
+}
+
 fn config(chart: &ChartSettings) -> Result<Config, ConfigError> {
     let variable = |name: &str| chart.environment.get(name).cloned();
     let environment = Environment { variable: &variable, resolv_conf: &|| Ok(String::new()) };
@@ -214,10 +221,5 @@ fn documents(files: &[PathBuf]) -> Result<Vec<Value>, ExplainError> {
 }
 
 fn read(file: &Path) -> io::Result<String> {
-    if file != Path::new("-") {
-        return std::fs::read_to_string(file);
-    }
-    let mut text = String::new();
-    io::stdin().read_to_string(&mut text)?;
-    Ok(text)
+    if file == Path::new("-") { text_file::read(io::stdin()) } else { text_file::read(File::open(file)?) }
 }

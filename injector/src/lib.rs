@@ -34,7 +34,7 @@ pub mod webhook;
 use std::sync::Arc;
 use std::time::Duration;
 
-use identity::workload::{AnchorSource, SentryAccess, WorkloadOptions};
+use identity::workload::{SentryAccess, WorkloadOptions};
 use identity::{Alpn, ControlPlaneService, Workload};
 use k8s_openapi::api::admissionregistration::v1::{MutatingWebhookConfiguration, ValidatingWebhookConfiguration};
 use kube::core::ApiResource;
@@ -231,7 +231,7 @@ impl WebhookTask {
 fn workload_options(config: &Config) -> WorkloadOptions {
     let sentry = SentryAccess {
         address: config.sentry_address.clone(),
-        trust_anchors: AnchorSource::File(config.trust_anchors_file.clone()),
+        trust_anchors: config.trust_anchors_file.clone(),
         token: config.token.clone(),
     };
     let options = WorkloadOptions::control_plane(

@@ -4,11 +4,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use identity::{NameError, Namespace, SpiffeId, TrustDomain};
+use iri_string::types::IriReferenceStr;
 use literals::duration::GoDuration;
 use runtime::args::{HealthArgs, KubeArgs, MetricsArgs};
 
 use crate::args::{Args, JwtArgs, OidcArgs, RotationArgs};
-use crate::core::tokens::go_url::url_fault;
 use crate::core::tokens::jwt::{Algorithm, UnknownAlgorithm};
 use crate::external::config::{ExternalConfig, ExternalError};
 use crate::store::ItemNames;
@@ -34,8 +34,8 @@ pub enum ArgsError {
         "Invalid options: {0} is required when OIDC HTTP server is enabled (unless oidc-server-tls-enabled is false)"
     )]
     OidcTlsFile(&'static str),
-    #[error("{flag} {found:?}: {fault}")]
-    Url { flag: &'static str, found: String, fault: &'static str },
+    #[error("--oidc-jwks-uri is {0:?}; allowed is a URL or its path")]
+    JwksUri(String),
     #[error("Invalid options: both OIDC TLS certificate and key must be provided if one is specified")]
     OidcTlsHalf,
     #[error(transparent)]
@@ -141,9 +141,9 @@ impl Args {
         let external = self.external.into_config(rotation.settle)?.map(Arc::new);
         let jwt = self.jwt.into_config()?;
         let oidc = self.oidc.into_config(jwt.is_some())?;
-        if let (Some(jwt), Some(oidc)) = (&jwt, &oidc) {
-            check_url("--jwt-issuer", jwt.issuer.as_deref())?;
-            check_url("--oidc-jwks-uri", oidc.jwks_uri.as_deref())?;
+        let jwks_uri = oidc.as_ref().and_then(|oidc| oidc.jwks_uri.as_ref());
+        if let Some(uri) = jwks_uri.filter(|uri| IriReferenceStr::new(uri).is_err()) {
+            return Err(ArgsError::JwksUri(uri.clone()));
         }
         Ok(Config {
             mode,
@@ -190,11 +190,6 @@ impl Args {
             },
         }
     }
-}
-
-fn check_url(flag: &'static str, value: Option<&str>) -> Result<(), ArgsError> {
-    let found = value.unwrap_or_default();
-    url_fault(found).map_or(Ok(()), |fault| Err(ArgsError::Url { flag, found: found.into(), fault }))
 }
 
 fn base_name(name: &str) -> String {

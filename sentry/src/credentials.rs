@@ -8,7 +8,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use client_limits::Bounds;
+use client_limits::{Bounds, FairSemaphore};
 use identity::SpiffeId;
 
 use crate::call_context::CallContext;
@@ -19,7 +19,6 @@ use crate::core::keys::KeyType;
 use crate::core::tokens::jwks::{JwtBundle, default_key_id};
 use crate::core::tokens::jwt::{self, Token};
 use crate::crypto::{self, CryptoError};
-use crate::fair_semaphore::FairSemaphore;
 use crate::issuer::{Issued, Issuer};
 use crate::status::SignError;
 
@@ -68,7 +67,8 @@ impl CredentialSigner {
         if !self.signer.takes_long() {
             return self.signer.sign(&approved, audiences);
         }
-        let permit = self.permits.acquire(context.address, context.deadline).await.ok_or(SignError::Overload)?;
+        let permit = tokio::time::timeout_at(context.deadline, self.permits.acquire(context.address)).await;
+        let permit = permit.map_err(|_elapsed| SignError::Overload)?;
         let (signer, audiences) = (Arc::clone(&self.signer), audiences.to_vec());
         let signed = tokio::task::spawn_blocking(move || {
             let _permit = permit;

@@ -32,7 +32,6 @@ mod credentials;
 mod crypto;
 pub mod events;
 pub mod external;
-mod fair_semaphore;
 pub mod grpc;
 mod https;
 pub mod issuer;

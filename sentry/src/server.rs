@@ -111,8 +111,6 @@ impl grpc_server::Connection for Connection {
             Status::from(turned_away).into_http()
         }
     }
-
-    fn ended(&self, _end: grpc_server::End) {}
 }
 
 /// Copies the path and the header `grpc-encoding`, which are all that tonic reads, and drops the rest of the head.

@@ -19,6 +19,7 @@
 //! assert!(second.is_some() && displaced == 1 && close_first.is_cancelled());
 //! ```
 
+mod fair_semaphore;
 mod holders;
 mod in_use;
 mod limiter;
@@ -26,6 +27,7 @@ pub mod log_limiter;
 mod memory;
 mod proxy;
 
+pub use fair_semaphore::{FairPermit, FairSemaphore};
 pub use holders::{Activity, Bounds, Displaceable, Holders, Id, Newcomer, Outcome};
 pub use in_use::{InUse, KeyedSemaphores};
 pub use limiter::{Handle, Limiter, Permit};

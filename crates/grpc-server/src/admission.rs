@@ -126,6 +126,12 @@ impl Admission {
         Self { open: Arc::new(Mutex::new(Open::new(connections))), ..self }
     }
 
+    /// Adds to the counters of `other`, so that its metrics cover this port too.
+    #[must_use]
+    pub fn counted_with(self, other: &Self) -> Self {
+        Self { counters: Arc::clone(&other.counters), ..self }
+    }
+
     /// Limits the connections of one identity from one address. The address of a proxy in this pod is exempt.
     /// Default: 128.
     #[must_use]

@@ -8,7 +8,7 @@
 //! ```
 //! use std::sync::Arc;
 //!
-//! use grpc_server::{Admission, Connection, End, RequestBody, Service};
+//! use grpc_server::{Admission, Connection, RequestBody, Service};
 //! use identity::{Peer, server::Incoming};
 //! use runtime::{BoxError, CancellationToken};
 //!
@@ -29,8 +29,6 @@
 //!     async fn call(self: Arc<Self>, request: http::Request<RequestBody>) -> http::Response<Self::Body> {
 //!         tonic::Status::unimplemented(request.uri().path()).into_http()
 //!     }
-//!
-//!     fn ended(&self, _end: End) {}
 //! }
 //!
 //! async fn serve(incoming: Incoming, stop: CancellationToken) -> Result<(), BoxError> {

@@ -46,7 +46,7 @@ pub trait Connection: Send + Sync + 'static {
 
     /// Called after the connection has ended, when nothing more is sent on it. Not called for a connection that is
     /// still open when the server's time for shutting down runs out.
-    fn ended(&self, end: End);
+    fn ended(&self, _end: End) {}
 }
 
 /// Creates the handler of each connection.

@@ -18,11 +18,11 @@ use std::sync::Arc;
 use rustls::{ClientConfig, ServerConfig};
 use tokio::sync::watch;
 
-use crate::{Alpn, AnchorsRx, PeerRule, SpiffeId, Svid, SvidRx, TrustAnchors, tls};
+use crate::{Alpn, AnchorsRx, PeerRule, SpiffeId, SvidRx, TrustAnchors, tls};
 
 pub use csr::KeyKind;
 pub use fetch::FetchError;
-pub use options::{AnchorSource, OptionsError, SentryAccess, Timing, WorkloadOptions};
+pub use options::{OptionsError, SentryAccess, Timing, WorkloadOptions};
 pub use task::{Task, WorkloadError};
 pub use token::{Host, TokenError, TokenSource, TokenValidator};
 
@@ -54,11 +54,6 @@ impl Workload {
     pub async fn ready(&self) -> Result<(), Stopped> {
         let mut svid = self.svid.clone();
         svid.wait_for(Option::is_some).await.map(|_svid| ()).map_err(|_closed| Stopped)
-    }
-
-    /// The current SVID; `None` before the first one.
-    pub fn current_svid(&self) -> Option<Arc<Svid>> {
-        self.svid.borrow().clone()
     }
 
     /// NotAfter of the current SVID, in Unix seconds; `None` before the first one.

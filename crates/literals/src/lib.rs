@@ -1,5 +1,5 @@
 //! Parsers for the text formats that Go, Kubernetes, Dapr and Prometheus use in flags, annotations, resources and
-//! metrics: durations, quantities, names, booleans and samples.
+//! metrics: durations, quantities, names, booleans and samples. It also reads some fields of pods.
 //!
 //! ```
 //! use literals::duration::GoDuration;
@@ -11,8 +11,10 @@
 
 pub mod duration;
 pub mod names;
+pub mod pod;
 pub mod prometheus;
 pub mod quantity;
+pub mod text_file;
 
 /// Reads a boolean as Dapr does in annotations and environment variables. `y`, `yes`, `true`, `t`, `on` and `1` are
 /// true, ignoring case and surrounding whitespace. Everything else is false.

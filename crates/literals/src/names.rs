@@ -11,7 +11,8 @@ pub fn is_label(name: &str) -> bool {
     name.len() <= 63 && is_part(name)
 }
 
-fn is_part(text: &str) -> bool {
+/// Like [`is_label`], for a text of any length.
+pub fn is_part(text: &str) -> bool {
     let is_alphanumeric = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
     let bytes = text.as_bytes();
     bytes.first().copied().is_some_and(is_alphanumeric)

@@ -54,7 +54,7 @@ impl<'a> AppWorkload<'a> {
     /// The sidecar's version as `[major, minor, patch]`, read from the tag of its image. `None` if there is no sidecar,
     /// or if the tag does not begin with a version.
     pub fn sidecar_release(self) -> Option<[u32; 3]> {
-        parse_release(text(&self.sidecar()?["image"]).split('@').next()?.rsplit_once(':')?.1)
+        parse_release(literals::pod::image_tag(text(&self.sidecar()?["image"]))?)
     }
 
     /// The value of an annotation in the pod template, or else its default from the Namespace. Null if neither has it.

@@ -28,7 +28,7 @@ mod finding;
 pub mod hazard;
 mod index;
 mod inventory;
-mod json;
+pub mod json;
 mod kind;
 mod nearest;
 mod object;

@@ -74,6 +74,5 @@ fn stays(pod: &Pod) -> bool {
 }
 
 fn is_ready(pod: &Pod) -> bool {
-    let mut conditions = pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
-    stays(pod) && conditions.any(|condition| condition.type_ == "Ready" && condition.status == "True")
+    stays(pod) && literals::pod::is_ready(pod)
 }

@@ -101,3 +101,14 @@ fn the_help_has_usage_options_exit_codes_and_examples() {
         assert!(help.contains(part), "{help}");
     }
 }
+
+#[test]
+fn a_file_as_windows_saves_it_reads_like_a_clean_one() {
+    let marked = format!("\u{feff}{}", std::fs::read_to_string(file("shop.yaml")).unwrap());
+    let saved = format!("{}/windows.yaml", env!("CARGO_TARGET_TMPDIR"));
+    for bytes in [marked.encode_utf16().flat_map(u16::to_le_bytes).collect(), marked.into_bytes()] {
+        std::fs::write(&saved, bytes).unwrap();
+        let [found, clean] = [&saved, &file("shop.yaml")].map(|file| explain(&["-f", file]).unwrap().to_string());
+        assert_eq!(found, clean);
+    }
+}

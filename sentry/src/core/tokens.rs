@@ -1,6 +1,5 @@
 //! JSON Web Tokens: those that sentry issues and their OIDC discovery, and those that it verifies with a key set.
 
-pub mod go_url;
 pub mod jwks;
 pub mod jws;
 pub mod jwt;

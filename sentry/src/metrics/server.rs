@@ -51,6 +51,11 @@ impl Collector for ServerMetrics {
                 admission.refused_for_peer(),
             ),
             (
+                "dapr_sentry_connection_protocol_errors",
+                "Connections that were ended because the peer broke a rule or a limit of HTTP/2",
+                admission.protocol_errors(),
+            ),
+            (
                 "dapr_sentry_handshakes_displaced",
                 "TLS handshakes closed because there were too many",
                 handshakes.displaced(),

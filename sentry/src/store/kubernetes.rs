@@ -129,7 +129,7 @@ impl KubeStore {
     pub(super) async fn another_replica_may_run(&self) -> bool {
         let sentries = ListParams::default().labels("app=dapr-sentry").limit(50);
         match with_time_limit(self.pods.list(&sentries)).await {
-            Ok(pods) => pods.iter().any(is_ready),
+            Ok(pods) => pods.iter().any(literals::pod::is_ready),
             Err(error) => {
                 tracing::warn!(%error, "sentry pods cannot be listed, assuming that one has a trust bundle");
                 true
@@ -217,11 +217,6 @@ fn managed_by_others(metadata: &ObjectMeta, key: &str) -> bool {
     };
     let mut owners = metadata.managed_fields.iter().flatten().filter(owns);
     owners.any(|entry| !entry.manager.as_deref().is_some_and(|manager| SENTRIES.contains(&manager)))
-}
-
-fn is_ready(pod: &Pod) -> bool {
-    let conditions = pod.status.as_ref().and_then(|status| status.conditions.as_ref());
-    conditions.into_iter().flatten().any(|condition| condition.type_ == "Ready" && condition.status == "True")
 }
 
 fn failed(verb: &'static str, kind: &str, error: kube::Error) -> StoreError {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use client_limits::Bounds;
+use client_limits::{Bounds, FairPermit, FairSemaphore};
 use identity::{SpiffeId, TrustDomain};
 use k8s_openapi::api::authentication::v1::{TokenReview, TokenReviewSpec, TokenReviewStatus};
 use kube::api::PostParams;
@@ -22,7 +22,6 @@ use crate::core::issuance::pod_identity::{
     configured_trust_domain,
 };
 use crate::core::issuance::refusal::{MAX_TOKEN_BYTES, Refusal};
-use crate::fair_semaphore::{FairSemaphore, Permit};
 use crate::metrics::{Metrics, Reason};
 
 /// Audience of tokens for sidecars before 1.0, which upstream still accepts.
@@ -147,9 +146,9 @@ impl KubernetesValidator {
         }
     }
 
-    async fn review_permit(&self, context: CallContext) -> Option<Permit> {
+    async fn review_permit(&self, context: CallContext) -> Option<FairPermit> {
         let _waiting = Waiting::begin(&self.metrics.waiting);
-        let permit = self.reviews_at_once.acquire(context.address, context.deadline).await?;
+        let permit = timeout_at(context.deadline, self.reviews_at_once.acquire(context.address)).await.ok()?;
         timeout_at(context.deadline, self.end_of_pause()).await.ok()?;
         Some(permit)
     }

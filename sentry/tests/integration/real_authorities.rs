@@ -3,7 +3,6 @@
 mod cert_manager;
 mod installation;
 mod openbao;
-mod rollback;
 mod sidecars;
 
 use std::time::Duration;

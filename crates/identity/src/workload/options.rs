@@ -4,36 +4,10 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use bytes::Bytes;
-
 use crate::client::{self, AddressError};
-use crate::{AnchorsError, AppId, ControlPlaneService, Namespace, SpiffeId, TrustAnchors, TrustDomain};
+use crate::{AppId, ControlPlaneService, Namespace, SpiffeId, TrustDomain};
 
 use super::{KeyKind, TokenSource};
-
-/// Where the trust anchors come from.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum AnchorSource {
-    /// PEM text that never changes.
-    Inline(Bytes),
-    /// A file that may be created later, and may change.
-    File(PathBuf),
-}
-
-impl AnchorSource {
-    /// Chooses between inline PEM and a file. Fails unless exactly one of them is given; an empty value counts as not
-    /// given.
-    pub fn exactly_one(inline: Option<String>, file: Option<PathBuf>) -> Result<Self, OptionsError> {
-        let inline = inline.filter(|pem| !pem.is_empty());
-        let file = file.filter(|path| !path.as_os_str().is_empty());
-        match (inline, file) {
-            (Some(_), Some(_)) => Err(OptionsError::TwoAnchorSources),
-            (None, None) => Err(OptionsError::NoAnchors),
-            (Some(pem), None) => Ok(Self::Inline(pem.into())),
-            (None, Some(path)) => Ok(Self::File(path)),
-        }
-    }
-}
 
 /// Intervals and timeouts of the renewal task. Tests shorten the defaults.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -70,8 +44,8 @@ impl Default for Timing {
 pub struct SentryAccess {
     /// `host:port` of sentry. If it is empty, the Service `dapr-sentry` in the caller's own namespace is used.
     pub address: String,
-    /// Where the trust anchors come from.
-    pub trust_anchors: AnchorSource,
+    /// The file with the trust anchors. It may be created later, and may change.
+    pub trust_anchors: PathBuf,
     /// Where the token comes from with which the service authenticates to sentry.
     pub token: TokenSource,
 }
@@ -89,8 +63,8 @@ pub struct WorkloadOptions {
     pub namespace: Namespace,
     /// App id of this service.
     pub app_id: AppId,
-    /// Where the trust anchors come from.
-    pub trust_anchors: AnchorSource,
+    /// The file with the trust anchors. It may be created later, and may change.
+    pub trust_anchors: PathBuf,
     /// Where the token comes from with which the service authenticates to sentry.
     pub token: TokenSource,
     /// Type of the private key.
@@ -102,15 +76,9 @@ pub struct WorkloadOptions {
 /// Why options are invalid.
 #[derive(Debug, thiserror::Error)]
 pub enum OptionsError {
-    /// There are two sources of trust anchors.
-    #[error("trust anchors cannot be specified in both TrustAnchors and TrustAnchorsFile")]
-    TwoAnchorSources,
-    /// There is no source of trust anchors.
+    /// No file of trust anchors is named.
     #[error("trust anchors are required")]
     NoAnchors,
-    /// The inline trust anchors are invalid.
-    #[error(transparent)]
-    Anchors(#[from] AnchorsError),
     /// Sentry's address is invalid.
     #[error("sentry address: {0}")]
     SentryAddress(#[from] AddressError),
@@ -155,14 +123,7 @@ impl WorkloadOptions {
     /// Fails early if the options can never work.
     pub(super) fn check(&self) -> Result<(), OptionsError> {
         client::endpoint(&self.sentry_address)?;
-        match &self.trust_anchors {
-            AnchorSource::Inline(pem) => TrustAnchors::parse(pem.clone()).map(|_anchors| ())?,
-            AnchorSource::File(path) if path.as_os_str().is_empty() => {
-                return Err(OptionsError::NoAnchors);
-            }
-            AnchorSource::File(_) => {}
-        }
-        Ok(())
+        if self.trust_anchors.as_os_str().is_empty() { Err(OptionsError::NoAnchors) } else { Ok(()) }
     }
 }
 
@@ -174,7 +135,7 @@ mod tests {
     fn without_an_address_sentry_is_the_service_in_the_same_namespace() {
         let address_of = |given: &str| {
             let (trust_domain, namespace) = (TrustDomain::parse("td").unwrap(), Namespace::parse("ns").unwrap());
-            let trust_anchors = AnchorSource::File(PathBuf::new());
+            let trust_anchors = PathBuf::new();
             let sentry = SentryAccess { address: given.to_owned(), trust_anchors, token: TokenSource::None };
             let service = ControlPlaneService::Placement;
             WorkloadOptions::control_plane(service, trust_domain, namespace, sentry).sentry_address

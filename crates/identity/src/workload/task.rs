@@ -16,18 +16,12 @@ use crate::{AnchorsRx, PeerRule, Svid, TrustAnchors, tls};
 
 use super::fetch::fetch;
 use super::rotation::{expired, until_next_check};
-use super::{AnchorSource, FetchError, Timing, WorkloadOptions, anchor_file};
+use super::{FetchError, Timing, WorkloadOptions, anchor_file};
 
-/// Why the identity task failed.
+/// The request for the first SVID failed permanently, for example because sentry refused it.
 #[derive(Debug, thiserror::Error)]
-pub enum WorkloadError {
-    /// The request for the first SVID failed permanently, for example because sentry refused it.
-    #[error("failed to retrieve the initial identity: {0}")]
-    InitialIdentity(#[from] FetchError),
-    /// The inline trust anchors are invalid.
-    #[error(transparent)]
-    Anchors(#[from] crate::AnchorsError),
-}
+#[error("failed to retrieve the initial identity: {0}")]
+pub struct WorkloadError(#[from] pub FetchError);
 
 type OnReady = Box<dyn FnOnce() + Send>;
 
@@ -69,29 +63,12 @@ impl Task {
         tokio::select! {
             biased;
             () = stop.cancelled() => Ok(()),
-            error = provide_anchors(&options, &anchors) => Err(error),
+            never = anchor_file::follow(&options.trust_anchors, options.timing.anchors_poll, &anchors) => match never {},
             ended = renewal.run(on_ready) => match ended {
                 Err(error) => Err(error.into()),
                 Ok(never) => match never {},
             },
         }
-    }
-}
-
-/// Publishes the trust anchors. Returns only if the inline ones are invalid.
-async fn provide_anchors(
-    options: &WorkloadOptions,
-    anchors: &watch::Sender<Option<Arc<TrustAnchors>>>,
-) -> WorkloadError {
-    match &options.trust_anchors {
-        AnchorSource::File(path) => match anchor_file::follow(path, options.timing.anchors_poll, anchors).await {},
-        AnchorSource::Inline(pem) => match TrustAnchors::parse(pem.clone()) {
-            Err(error) => error.into(),
-            Ok(parsed) => {
-                anchors.send_replace(Some(Arc::new(parsed)));
-                std::future::pending().await
-            }
-        },
     }
 }
 

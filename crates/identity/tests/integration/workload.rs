@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use identity::workload::{
-    AnchorSource, FetchError, Host, KeyKind, OptionsError, SentryAccess, Stopped, Task, Timing, TokenSource,
-    WorkloadError, WorkloadOptions,
+    FetchError, Host, KeyKind, OptionsError, SentryAccess, Stopped, Task, Timing, TokenSource, WorkloadError,
+    WorkloadOptions,
 };
 use identity::{ControlPlaneService, LeafKey, Security, Svid, SvidRx, Workload};
 use testkit::log::LogLines;
@@ -48,11 +48,9 @@ impl World {
     }
 
     fn options(&self, sentry: &FakeSentry) -> WorkloadOptions {
-        let access = SentryAccess {
-            address: sentry.addr.to_string(),
-            trust_anchors: AnchorSource::Inline(self.ca.root.pem().into()),
-            token: TokenSource::None,
-        };
+        let trust_anchors = self.folder.path().join("anchors.pem");
+        std::fs::write(&trust_anchors, self.ca.root.pem()).unwrap();
+        let access = SentryAccess { address: sentry.addr.to_string(), trust_anchors, token: TokenSource::None };
         let mut options = WorkloadOptions::control_plane(
             ControlPlaneService::Placement,
             "cluster.local".parse().unwrap(),
@@ -108,11 +106,11 @@ async fn the_first_request_is_as_sentry_expects() {
     let ready = Arc::new(AtomicBool::new(false));
     let seen = Arc::clone(&ready);
     let (workload, task) = Workload::start(world.options(&sentry)).unwrap();
-    assert!(workload.current_svid().is_none());
+    assert!(workload.svid_rx().borrow().clone().is_none());
     let _ended = world.run(task.on_ready(move || seen.store(true, Ordering::SeqCst)));
     timeout(DEADLINE, workload.ready()).await.unwrap().unwrap();
 
-    let svid = workload.current_svid().unwrap();
+    let svid = workload.svid_rx().borrow().clone().unwrap();
     assert_eq!(svid.id().to_string(), "spiffe://cluster.local/ns/dapr-system/dapr-placement");
     assert_eq!(svid.key_kind(), LeafKey::Ed25519);
     assert_eq!(svid.chain().len(), 2);
@@ -141,7 +139,7 @@ async fn only_the_control_plane_in_its_namespace_requests_a_trust_domain() {
     app.app_id = "cart".parse().unwrap();
     for options in [elsewhere, app] {
         let (workload, _ended) = world.ready(options).await;
-        let id = workload.current_svid().unwrap().id().clone();
+        let id = workload.svid_rx().borrow().clone().unwrap().id().clone();
         assert_eq!(id.trust_domain().as_str(), "public");
     }
     assert!(sentry.requests().iter().all(|request| request.trust_domain.is_empty()));
@@ -160,7 +158,7 @@ async fn operator_and_injector_get_rsa_keys() {
         let mut options = world.options(&sentry);
         options.key = key;
         let (workload, _ended) = world.ready(options).await;
-        assert_eq!(workload.current_svid().unwrap().key_kind(), expected);
+        assert_eq!(workload.svid_rx().borrow().clone().unwrap().key_kind(), expected);
     }
 }
 
@@ -256,7 +254,7 @@ async fn a_certificate_that_peers_would_refuse_never_replaces_a_valid_one() {
         script.app_id = Some("dapr-operator");
     }
     two_requests().await;
-    assert_eq!(workload.current_svid().unwrap().chain()[0], first.chain()[0]);
+    assert_eq!(workload.svid_rx().borrow().clone().unwrap().chain()[0], first.chain()[0]);
     sentry.script.lock().unwrap().app_id = None;
     next_svid(&mut rx).await;
 }
@@ -275,7 +273,7 @@ async fn a_refused_first_identity_ends_the_task() {
         let (workload, task) = Workload::start(world.options(&sentry)).unwrap();
         let ended = world.run(task);
         let error = error_of(ended).await;
-        let WorkloadError::InitialIdentity(FetchError::Refused(_)) = &error else {
+        let WorkloadError(FetchError::Refused(_)) = &error else {
             panic!("{error:?}");
         };
         let start = "failed to retrieve the initial identity: error from sentry SignCertificate: ";
@@ -333,7 +331,7 @@ async fn a_token_that_cannot_be_read_ends_the_task_naming_the_file() {
         let (_workload, task) = Workload::start(options).unwrap();
         let ended = world.run(task);
         let error = error_of(ended).await;
-        let WorkloadError::InitialIdentity(FetchError::Token(_)) = &error else {
+        let WorkloadError(FetchError::Token(_)) = &error else {
             panic!("{error:?}");
         };
         assert!(error.to_string().contains(path.to_str().unwrap()), "{error}");
@@ -400,7 +398,7 @@ async fn every_change_of_the_anchor_file_is_seen_and_renews_the_identity() {
     let sentry = FakeSentry::start(&mut world.tasks, &world.ca).await;
     let mount = world.folder.path().to_owned();
     let mut options = world.options(&sentry);
-    options.trust_anchors = AnchorSource::File(mount.join("ca.crt"));
+    options.trust_anchors = mount.join("ca.crt");
     let (workload, task) = Workload::start(options).unwrap();
     let _ended = world.run(task);
     // The file is created later.
@@ -421,7 +419,7 @@ async fn the_task_ends_when_stopped_also_while_it_waits() {
     let mut world = World::new();
     let sentry = FakeSentry::start(&mut world.tasks, &world.ca).await;
     let mut waiting = world.options(&sentry);
-    waiting.trust_anchors = AnchorSource::File(world.folder.path().join("never"));
+    waiting.trust_anchors = world.folder.path().join("never");
     let (_workload, task) = Workload::start(waiting).unwrap();
     let waiting = world.run(task);
     let options = world.options(&sentry);
@@ -444,25 +442,13 @@ async fn without_tls_everything_is_ready_at_once() {
     task.run(stop).await.unwrap();
 }
 
-#[test]
-fn anchors_come_from_exactly_one_place() {
-    let pem = || Some("pem".to_owned());
-    let file = || Some(PathBuf::from("/ca.crt"));
-    let both = AnchorSource::exactly_one(pem(), file()).unwrap_err();
-    assert_eq!(both.to_string(), "trust anchors cannot be specified in both TrustAnchors and TrustAnchorsFile");
-    let none = AnchorSource::exactly_one(Some(String::new()), None).unwrap_err();
-    assert_eq!(none.to_string(), "trust anchors are required");
-    assert_eq!(AnchorSource::exactly_one(pem(), None).unwrap(), AnchorSource::Inline("pem".into()));
-    assert_eq!(AnchorSource::exactly_one(None, file()).unwrap(), AnchorSource::File("/ca.crt".into()));
-}
-
 #[tokio::test]
 async fn invalid_options_are_refused_at_once() {
     let mut world = World::new();
     let sentry = FakeSentry::start(&mut world.tasks, &world.ca).await;
     let mut bad_anchors = world.options(&sentry);
-    bad_anchors.trust_anchors = AnchorSource::Inline("garbage".into());
-    assert!(matches!(Workload::start(bad_anchors), Err(OptionsError::Anchors(_))));
+    bad_anchors.trust_anchors = PathBuf::new();
+    assert!(matches!(Workload::start(bad_anchors), Err(OptionsError::NoAnchors)));
     let mut bad_address = world.options(&sentry);
     bad_address.sentry_address = "sentry".into();
     assert!(matches!(Workload::start(bad_address), Err(OptionsError::SentryAddress(_))));

@@ -110,7 +110,7 @@ annotations! {
 
     PLACEMENT_ADDRESS "placement-host-address" Text, "", "--placement-host-address", "", "address of placement; by default that of the installation; empty: no actors";
     SCHEDULER_ADDRESS "scheduler-host-address" Text, "", "--scheduler-host-address", "", "address of the scheduler; by default that of the installation; empty: no jobs, reminders and workflows";
-    DISSEMINATE_TIMEOUT "actors-disseminate-timeout" PositiveDuration, "", "--actors-disseminate-timeout", "1.18", "time limit for installing a new table of actor hosts";
+    DISSEMINATE_TIMEOUT "actors-disseminate-timeout" PositiveDuration, "", "--actors-disseminate-timeout", "1.18", "time limit for installing a new table of actor hosts, and duration of the lease, which the chart limits to 30s";
     PLACEMENT_STARTUP_TIMEOUT "actors-placement-startup-timeout" PositiveDuration, "", "--actors-placement-startup-timeout", "1.19", "how long a starting sidecar waits for the schedulers to say who serves placement; by default 30s";
     JWT_AUDIENCES "sentry-request-jwt-audiences" Text, "", "--sentry-request-jwt-audiences", "", "audiences of the sidecar's JWT, separated by commas";
     DISABLE_SECRET_STORE "disable-builtin-k8s-secret-store" Flag, "false", "--disable-builtin-k8s-secret-store", "", "do not provide the secret store `kubernetes`";

@@ -3,6 +3,8 @@
 //! The operator names the app's Service `<app-id>-dapr`, which must be a valid DNS label. The error texts follow those
 //! of upstream's injector.
 
+use literals::names::is_part;
+
 use super::annotations::APP_ID;
 use super::finding::shortened;
 use super::pod::Pod;
@@ -48,19 +50,13 @@ pub fn reported(pod: &Pod) -> &str {
     if is_legal(id) { id } else { "" }
 }
 
+/// A dash at the end would be valid in the name of the Service, but the id is also the value of a pod label.
 fn is_legal(id: &str) -> bool {
-    !id.is_empty() && !too_long(id) && is_label(id)
+    !too_long(id) && is_part(id)
 }
 
 fn too_long(id: &str) -> bool {
     id.len() + "-dapr".len() > MAX_LABEL
-}
-
-/// Whether the id consists of lower-case letters, digits and inner dashes. A dash at the end would be valid in the name
-/// of the Service, but the id is also the value of a pod label, where it is not.
-fn is_label(id: &str) -> bool {
-    let legal = |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-';
-    !id.starts_with('-') && !id.ends_with('-') && id.bytes().all(legal)
 }
 
 fn reasons(id: &str) -> String {
@@ -68,7 +64,7 @@ fn reasons(id: &str) -> String {
     if too_long(id) {
         reasons.push("must be no more than 63 characters");
     }
-    if !is_label(id) {
+    if !is_part(id) {
         reasons.push(concat!(
             "a lowercase RFC 1123 label must consist of lower case alphanumeric characters or '-', ",
             "and must start and end with an alphanumeric character (e.g. 'my-name',  or '123-abc', ",

@@ -28,8 +28,7 @@ pub fn check_by_default(pod: &Pod, options: &Options<'_>) -> Vec<PodFinding> {
 /// Reports annotations whose flag the sidecar's release of daprd does not have yet, so that the sidecar would exit.
 /// Reports nothing if the tag of `image` is not a version.
 pub fn unknown_flags(pod: &Pod, image: &str) -> impl Iterator<Item = PodFinding> {
-    let name = image.split_once('@').map_or(image, |(name, _digest)| name);
-    let tag = name.rsplit(':').next().unwrap_or_default();
+    let tag = literals::pod::image_tag(image).unwrap_or_default();
     let release = annotations::parse_release(tag).filter(|release| *release >= OLDEST_RELEASE);
     let given = annotations::ALL.iter().filter(move |annotation| pod.annotation(annotation.key).is_some());
     let unknown = given.filter(move |annotation| release.is_some_and(|release| !annotation.is_known_to(release)));

@@ -74,9 +74,7 @@ pub enum Trigger {
     Command,
     /// The CA expires soon.
     Expiry,
-    /// The user has configured an external authority with another root, or has removed the authority. This is stored as
-    /// `command`, so that earlier releases can parse it.
-    #[serde(rename(serialize = "command"))]
+    /// The user has configured an external authority with another root, or has removed the authority.
     Move,
 }
 
