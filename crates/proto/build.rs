@@ -22,6 +22,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let descriptors = protox::compile(FILES, ["proto"])?;
     tonic_prost_build::configure()
         .codec_path("crate::Codec")
+        // A service need not implement the methods that it refuses.
+        .generate_default_stubs(true)
         // Several streams send the same payload. `Bytes` shares its memory between them.
         .bytes(".dapr.proto.operator.v1")
         .bytes(".dapr.proto.scheduler.v1")

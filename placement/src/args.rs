@@ -30,9 +30,6 @@ pub struct Args {
     /// Raft members as id=host:port, comma separated or repeated.
     #[arg(long, value_name = "ID=ADDRESS", default_value = "dapr-placement-0=127.0.0.1:8201")]
     pub initial_cluster: Vec<String>,
-    /// Accepted for compatibility, without effect. The leader removes the members that are gone.
-    #[arg(long, value_name = "ID", value_delimiter = ',')]
-    pub former_members: Vec<String>,
     /// Accepted for compatibility. Without --raft-logstore-path the Raft log is in memory.
     #[arg(long, default_value_t = true)]
     pub inmem_store_enabled: bool,
@@ -63,7 +60,8 @@ pub struct Args {
     /// Time to batch table changes between two dissemination rounds; 0s adapts to the load.
     #[arg(long, value_name = "DURATION", default_value = "0s")]
     pub disseminate_coalesce_window: GoDuration,
-    /// How long an actor host stays in the table after the replica that it was connected to is lost.
+    /// How long an actor host stays in the table after the replica that it was connected to is lost. A host with a
+    /// lease stays at least as long as --max-lease-duration demands.
     #[arg(long, value_name = "DURATION", default_value = "30s")]
     pub disseminate_hold: GoDuration,
     /// Make sidecars from 1.18 on stop their actors when they hear nothing from their replica for 30 s. Needs mTLS.
@@ -215,9 +213,6 @@ impl Args {
         self.listen.warn_of_ignored();
         if self.max_api_level.is_some() || self.min_api_level.is_some() {
             tracing::warn!("--max-api-level and --min-api-level are deprecated and have no effect");
-        }
-        if !self.former_members.is_empty() {
-            tracing::warn!("--former-members has no effect: the leader removes the members that are gone");
         }
         if !self.inmem_store_enabled && self.raft_logstore_path.is_empty() {
             tracing::warn!("--inmem-store-enabled=false has no effect without --raft-logstore-path");

@@ -33,8 +33,6 @@ use self::upstream::Upstream;
 
 /// Name of the log file in the folder `--raft-logstore-path`.
 const FILE: &str = "raft.redb";
-/// Name of the log file in earlier versions of this service, whose format cannot be read any more.
-const FORMER_FILE: &str = "placement.redb";
 /// How long a member without a log waits for an existing leader to contact it before it may bootstrap a cluster.
 /// Leaders contact each member several times a second.
 const BOOTSTRAP_DELAY: Duration = Duration::from_secs(1);
@@ -94,7 +92,6 @@ impl Replica {
         done: impl Fn(Work, Duration) + Send + Sync + 'static,
     ) -> Result<(Self, Tasks, LeadershipTask), ReplicaError> {
         let file = options.log_file();
-        options.log_path.as_deref().into_iter().for_each(set_aside);
         if let Some(file) = &file {
             // If the disk hangs, this is the last line in the log.
             tracing::info!(file = %file.display(), "opening the Raft log");
@@ -241,18 +238,6 @@ fn is_loopback(address: &str) -> bool {
     host == "localhost" || host.parse::<std::net::IpAddr>().is_ok_and(|ip| ip.is_loopback())
 }
 
-/// Renames a log of an earlier version, which cannot be read. This replica then starts without a log.
-fn set_aside(folder: &Path) {
-    let (former, aside) = (folder.join(FORMER_FILE), folder.join(format!("{FORMER_FILE}.former")));
-    match std::fs::rename(&former, &aside) {
-        Ok(()) => tracing::warn!(file = %aside.display(), "log of an earlier version cannot be read and was renamed"),
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
-        Err(error) => {
-            tracing::warn!(%error, file = %former.display(), "log of an earlier version cannot be renamed");
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -265,16 +250,5 @@ mod tests {
         for address in ["10.0.0.1:8201", "p0.dapr-placement-server.ns.svc:8201", "[fd00::1]:8201"] {
             assert!(!is_loopback(address), "{address}");
         }
-    }
-
-    #[test]
-    fn a_log_of_an_earlier_version_is_renamed() {
-        let folder = tempfile::tempdir().expect("a folder");
-        std::fs::write(folder.path().join(FORMER_FILE), b"something").expect("a file");
-        set_aside(folder.path());
-        set_aside(folder.path());
-        let files: Vec<_> =
-            std::fs::read_dir(folder.path()).expect("a folder").flatten().map(|f| f.file_name()).collect();
-        assert_eq!(files, ["placement.redb.former"]);
     }
 }

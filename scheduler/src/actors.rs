@@ -20,6 +20,7 @@ use std::sync::Arc;
 
 use actor_placement::Placement;
 use actor_placement::clock::Clock;
+use actor_placement::consensus::Consensus;
 use actor_placement::hub::{Gate, HubOptions, HubParts};
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
@@ -84,11 +85,14 @@ impl Actors {
         tasks: &mut TaskSet,
         config: &Config,
         around: Surroundings,
+        admission: &grpc_server::Admission,
     ) -> Result<Placement, BoxError> {
         let Self { metrics, serves, sidecars, offer } = self;
         let Surroundings { replica, peers, address, hosts } = around;
-        let (consensus, leadership) = consensus::start(replica.clone());
-        tasks.spawn("scheduler.placement-leadership", |stop| leadership.run(stop));
+        let (consensus, changes) = Consensus::new(replica.node.clone(), replica);
+        tasks.spawn("scheduler.placement-leadership", |stop| {
+            consensus::publish_leadership(consensus.clone(), changes, stop)
+        });
         let (settings, replicas) = (config.placement.settings, config.store.members.len());
         let options = HubOptions { settings, replication_factor: REPLICATION_FACTOR, replicas };
         let gate = watch::Sender::<Gate>::default();
@@ -99,12 +103,15 @@ impl Actors {
         placement.follow(tasks, peers.clone());
         let keeper = Gatekeeper { address, hosts: hosts.clone(), offer: offer.subscribe(), gate, serves };
         tasks.spawn("scheduler.placement-gate", |stop| keeper.run(stop));
-        tasks.spawn("scheduler.placement-format", |stop| consensus::report_old_format(replica, stop));
         let source = Source::new(config, peers, sidecars.clone()).await?;
         tasks.spawn("scheduler.placement-detection", |stop| source.run(offer, stop));
         if let Some(port) = config.placement.port {
-            let port =
-                RingPort::new(config, port, RingService { placement: placement.service.clone(), sidecars, hosts });
+            let port = RingPort::new(
+                config,
+                port,
+                admission,
+                RingService { placement: placement.service.clone(), sidecars, hosts },
+            );
             tasks.spawn("scheduler.placement-port", |stop| port.run(stop));
         }
         Ok(placement)

@@ -96,9 +96,6 @@ pub struct StoreArgs {
     /// Replace a damaged store automatically with a copy from the other replicas.
     #[arg(long, default_value_t = true)]
     pub auto_repair: bool,
-    /// Upgrade the store to the newest file format once all replicas support it. Earlier releases then cannot read it.
-    #[arg(long)]
-    pub raise_format: bool,
     /// Maximum size of one job's data and metadata, as a Kubernetes quantity from 4Mi to 1Gi.
     #[arg(long, value_name = "QUANTITY", default_value = "128Mi")]
     pub max_job_size: String,
@@ -320,9 +317,6 @@ pub struct StoreOptions {
     /// Whether `--force-new-cluster` names this replica.
     pub force_new_cluster: bool,
     pub auto_repair: bool,
-    /// Whether to raise the store to the newest format as soon as possible. `--raise-format` sets it, and so does
-    /// `--placement-enabled`, which needs that format.
-    pub raise_format: bool,
 }
 
 impl Args {
@@ -406,7 +400,6 @@ impl Args {
             snapshot_after,
             force_new_cluster,
             auto_repair: self.store.auto_repair,
-            raise_format: self.store.raise_format || self.placement.placement_enabled,
         })
     }
 }

@@ -107,6 +107,4 @@ impl grpc_server::Connection for Connection {
     fn last_read(&self) -> Option<LastRead> {
         self.placement.as_ref().map(|(_, last_read)| last_read.clone())
     }
-
-    fn ended(&self, _end: grpc_server::End) {}
 }

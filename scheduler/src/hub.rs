@@ -16,6 +16,7 @@
 //! | `outbox` | the queue of deliveries for each of these streams |
 //! | `reads` | reads jobs from disk for the dispatcher |
 //! | `writer` | batches records into log entries, and proposes them |
+//! | `shutdown` | the phases in which the hub stops |
 //! | `times` | timeouts for the loss of a leader or follower |
 
 mod connections;
@@ -29,6 +30,7 @@ mod leading;
 mod messages;
 pub mod outbox;
 mod reads;
+mod shutdown;
 mod streams;
 pub mod times;
 mod writer;
@@ -51,6 +53,7 @@ use self::input::Write;
 pub use self::input::{HubHandle, Input, MAX_WRITE, Results};
 use self::leader::Leader;
 use self::leader_link::LeaderLink;
+use self::shutdown::{Phase, Shutdown};
 use self::streams::{ReadChange, Streams};
 use self::times::CHECK_INTERVAL;
 use self::writer::{Proposed, Writer};
@@ -110,14 +113,7 @@ pub struct Hub {
     writer: Writer,
     /// When the metrics of concurrency limits were last updated.
     reported: Instant,
-    /// Callers that wait until no delivery is in flight on this replica, and the log contains all results. `None`
-    /// unless the process is about to stop.
-    drains: Option<Vec<oneshot::Sender<()>>>,
-    /// Callers that wait until this replica is out of the list and its sidecars have disconnected. `None` unless the
-    /// replica has withdrawn from the list.
-    withdrawals: Option<Vec<oneshot::Sender<()>>>,
-    /// Callers that wait until the leader knows that this replica has ended its streams.
-    leaving: Vec<oneshot::Sender<()>>,
+    shutdown: Shutdown,
     /// Set only in simulations; see [`Hub::simulated`].
     simulated_window: Option<usize>,
 }
@@ -144,9 +140,7 @@ impl Hub {
             leader: None,
             writer: Writer::new(parts.replica.clone(), parts.limits.clone()),
             reported: Instant::now(),
-            drains: None,
-            withdrawals: None,
-            leaving: Vec::new(),
+            shutdown: Shutdown::default(),
             simulated_window: None,
             parts,
         };
@@ -236,15 +230,13 @@ impl Hub {
         self.check_leadership();
         self.check_connections();
         self.writer.resume();
-        let is_drained = self.streams.is_idle() && self.tracker.is_settled();
-        if let Some(waiting) = self.drains.as_mut().filter(|_| is_drained) {
-            // Dropping the senders wakes the callers.
-            waiting.clear();
+        if self.streams.is_idle() && self.tracker.is_settled() {
+            self.shutdown.finish(Phase::Draining);
         }
         for change in self.streams.check_reading() {
             let event = match change {
                 ReadChange::Stalled(stream, unwritten) => self.tracker.pause(stream, &unwritten),
-                ReadChange::Resumed(stream) if self.drains.is_none() => self.tracker.resume(stream),
+                ReadChange::Resumed(stream) if !self.shutdown.has_begun(Phase::Draining) => self.tracker.resume(stream),
                 ReadChange::Resumed(_) => continue,
             };
             self.report(event);
@@ -284,12 +276,11 @@ impl Hub {
     fn update_metrics(&mut self) {
         let metrics = &self.parts.metrics;
         let (size, omitted) = self.parts.replica.machine.with(|state| (state.jobs().size(), state.omitted()));
-        let format = self.parts.replica.format();
-        metrics.report_store(format, omitted, self.writer.almost_full());
+        metrics.report_store(self.parts.replica.node.format(), omitted, self.writer.almost_full());
         metrics.health.report(&self.parts.replica, self.parts.limits.space());
         let status = self.parts.replica.node.status();
         metrics.count_voters(&status);
-        metrics.etcd.report(&status, size, self.parts.limits.quotas(format).total);
+        metrics.etcd.report(&status, size, self.parts.limits.quotas().total);
         metrics.etcd.set_pending(self.writer.pending());
         if let Some(leader) = &self.leader
             && self.reported.elapsed() >= LIMITS_INTERVAL
@@ -378,7 +369,7 @@ impl Hub {
             Input::StreamResult { stream, id, outcome } => self.answered(stream, id, outcome),
             Input::StreamEnded { stream } => self.close_stream(stream),
             Input::Drain(drained) => {
-                self.drains.get_or_insert_default().push(drained);
+                self.shutdown.begin(Phase::Draining, drained);
                 self.pause_streams();
             }
             Input::Withdraw(done) => self.withdraw(done),
@@ -418,13 +409,13 @@ impl Hub {
         // Leadership may have been handed over a moment ago.
         self.check_leadership();
         if self.leader.is_none() {
-            self.leaving.push(ended);
+            self.shutdown.begin(Phase::Leaving, ended);
             self.leader_link.ask();
         }
     }
 
     fn open_stream(&mut self, watch: Arc<Watch>, outbox: Outbox, results: Results) {
-        if self.drains.is_some() {
+        if self.shutdown.has_begun(Phase::Draining) {
             return outbox.end(Refusal::Closing);
         }
         self.last_stream += 1;

@@ -16,9 +16,8 @@ use crate::core::{
 use crate::grpc::status::Refusal;
 use crate::hub::{HubHandle, Input, MAX_WRITE};
 use crate::replica::Replica;
-use crate::storage::format;
 use crate::storage::limits::Limits;
-use crate::storage::replicated_state::{ApplyResult, FORMAT_2};
+use crate::storage::replicated_state::ApplyResult;
 
 /// Maximum number of jobs that a bulk deletion removes in one batch. Other requests are served between batches.
 const AT_ONCE: usize = 1000;
@@ -219,8 +218,7 @@ impl JobStore {
 
     /// Writes all records or none, and returns the result of each. Refuses new jobs if a size limit is exceeded.
     ///
-    /// From store format 2 on, the content of large jobs is written first, in parts that are interleaved with the
-    /// records of other requests.
+    /// The content of large jobs is written first, in parts that are interleaved with the records of other requests.
     pub async fn write(&self, mut records: Vec<JobRecord>) -> Result<Vec<ApplyResult>, Refusal> {
         if !self.leads() {
             return Err(Refusal::NotLeading);
@@ -231,12 +229,11 @@ impl JobStore {
         self.skip_backlogs(&mut records);
         let size = |record: &JobRecord| record.spec().map_or(0, |spec| spec.content.len());
         records.iter().try_for_each(|record| self.limits.check_job(size(record)))?;
-        self.raise_format_for(records.iter().filter_map(JobRecord::spec).map(|spec| spec.size()).sum()).await;
         let are_too_many = records.iter().map(size).sum::<usize>() > MAX_WRITE / 2;
         let inline = if are_too_many { MAX_INLINE.min(MAX_WRITE / 2 / records.len()) } else { MAX_INLINE };
         let mut uploads = Vec::new();
-        if records.iter().any(|record| size(record) > inline) && self.replica.format() >= FORMAT_2 {
-            let (specs, quotas) = (records.iter().filter_map(JobRecord::spec), self.limits.quotas(FORMAT_2));
+        if records.iter().any(|record| size(record) > inline) {
+            let (specs, quotas) = (records.iter().filter_map(JobRecord::spec), self.limits.quotas());
             self.read(|jobs| jobs.make_room(specs.map(|spec| &**spec), &mut Sizes::default(), &quotas))??;
             for record in &mut records {
                 if size(record) > inline {
@@ -259,18 +256,6 @@ impl JobStore {
                     "job skips its ticks from before it was scheduled or restored"
                 );
             }
-        }
-    }
-
-    /// Tries to raise the store from format 1 if `size` bytes of new jobs are too many for one log entry, or would fill
-    /// more than 80 % of what format 1 can hold.
-    async fn raise_format_for(&self, size: usize) {
-        if size == 0 || self.replica.format() >= FORMAT_2 {
-            return;
-        }
-        let all = size + self.replica.machine.with(|state| state.jobs().size());
-        if (size > MAX_WRITE || all > self.limits.capacity(1) / 5 * 4) && self.replica.want_newest_format() {
-            format::raise(&self.replica).await;
         }
     }
 

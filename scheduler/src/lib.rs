@@ -11,7 +11,6 @@
 //! | `scheduler.uplink` | the link to the leader | the leader | hub | stop |
 //! | `scheduler.takeover` | jobs that upstream's scheduler left | the folders of all replicas | Raft | stop |
 //! | `scheduler.upkeep` | free space on the volume, unused parts of large jobs | time | Raft, hub | stop |
-//! | `scheduler.format` | raising the store format | other replicas, time | Raft | stop |
 //! | `scheduler.timekeeping` | recovery from wrong clocks on the leader | time | Raft, hub | stop |
 //! | `scheduler.verify`, `scheduler.repair` | damage, see [`repair`] | the files, `scheduler repair` | the leader | stop, the process must start again |
 //! | `scheduler.hub` | streams, and all decisions while this replica leads | sidecars, links, Raft, time | streams, links, Raft | stop; ends all streams |
@@ -203,7 +202,7 @@ async fn start_tasks(config: Config) -> Result<Scheduler, BoxError> {
     let (sidecars, hosts) = (actors.sidecars.clone(), hub_handle.hosts());
     let assigner = config.one_replica_per_sidecar.then(|| Assigner::new(advertised.clone()));
     let around = Surroundings { replica: replica.clone(), peers: peers.clone(), address: advertised, hosts };
-    let placement = actors.start(&mut tasks, &config, around).await?;
+    let placement = actors.start(&mut tasks, &config, around, &admission).await?;
 
     let leader = LeaderClient::new(jobs.clone(), replica.node.clone(), peers.clone());
     let routes = peer_routes(replica.node.service(), &leader, &hub_handle, &folder);
@@ -270,7 +269,6 @@ async fn spawn_metrics(tasks: &mut TaskSet, config: &Config, registry: Registry)
 
 fn spawn_upkeep(tasks: &mut TaskSet, replica: &Replica, jobs: &JobStore, hub: &HubHandle, metrics: &Metrics) {
     tasks.spawn("scheduler.upkeep", |stop| storage::upkeep::run(replica.clone(), jobs.clone(), stop));
-    tasks.spawn("scheduler.format", |stop| storage::format::run(replica.clone(), stop));
     tasks.spawn("scheduler.timekeeping", |stop| replica::clock_skew::run(replica.clone(), jobs.clone(), stop));
     metrics.health.last_repair.set(repair::last_repair(jobs.limits().store()).map_or(0, jiff::Timestamp::as_second));
     tasks.spawn("scheduler.undelivered", |stop| {

@@ -11,9 +11,8 @@ pub mod scaling;
 pub mod stopping;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
-use raft::{Durable as _, Faults, Leadership, Machine, Node};
+use raft::{Faults, Leadership, Machine, Node};
 use tokio::task::JoinError;
 
 pub use crate::replica::clock::{Clock, simulate_clock};
@@ -28,32 +27,16 @@ pub struct Replica {
     pub volume: Arc<dyn Volume>,
     pub faults: Faults,
     pub clock: Clock,
-    wants_newest_format: Arc<AtomicBool>,
 }
 
 impl Replica {
     pub fn new(node: Node, machine: Machine<ReplicatedState>, volume: Arc<dyn Volume>, faults: Faults) -> Self {
-        Self { node, machine, volume, faults, clock: Clock::default(), wants_newest_format: Arc::default() }
-    }
-
-    /// Requests the newest store format. It is raised as soon as this replica leads and all replicas can read it.
-    /// Returns false if it had already been requested.
-    pub fn want_newest_format(&self) -> bool {
-        !self.wants_newest_format.swap(true, Ordering::Relaxed)
-    }
-
-    pub fn wants_newest_format(&self) -> bool {
-        self.wants_newest_format.load(Ordering::Relaxed)
+        Self { node, machine, volume, faults, clock: Clock::default() }
     }
 
     /// Id of this replica in Raft.
     pub fn id(&self) -> u64 {
         self.node.number()
-    }
-
-    /// The cluster's store format, according to the log entries that this replica has applied.
-    pub fn format(&self) -> u32 {
-        self.machine.with(|state| state.format())
     }
 
     /// Runs `run` on a blocking thread. Use it for work that takes long or may wait for the disk.

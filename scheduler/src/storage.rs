@@ -1,9 +1,8 @@
-//! A replica's copy of the jobs: the state machine that Raft replicates, its files and formats, and the room on its
+//! A replica's copy of the jobs: the state machine that Raft replicates, its files, and the room on its
 //! volume. Start reading at `replicated_state`.
 
 pub(crate) mod ballast;
 pub mod codec;
-pub mod format;
 pub mod limits;
 pub(crate) mod paths;
 pub mod replicated_state;

@@ -4,7 +4,7 @@
 use std::net::IpAddr;
 use std::path::PathBuf;
 
-use identity::workload::{AnchorSource, Host, SentryAccess, TokenError, TokenSource, WorkloadOptions};
+use identity::workload::{Host, SentryAccess, TokenError, TokenSource, WorkloadOptions};
 use identity::{ControlPlaneService, NameError, Namespace, SpiffeId, TrustDomain};
 use runtime::args::{HealthArgs, MetricsArgs};
 
@@ -158,7 +158,7 @@ impl IdentityArgs {
         }
         let sentry = SentryAccess {
             address: self.sentry_address.clone(),
-            trust_anchors: AnchorSource::File(self.trust_anchors_file.clone()),
+            trust_anchors: self.trust_anchors_file.clone(),
             token: TokenSource::choose(host, environment.token_file.as_deref())?,
         };
         Ok((identity, Some(WorkloadOptions::control_plane(service, domain, namespace, sentry))))

@@ -124,5 +124,5 @@ const GONE_AFTER: Duration = Duration::from_secs(10);
 pub const MAX_RECORD: usize = 4 << 20;
 /// Maximum size of a gRPC message between members, in bytes. It leaves room for an append with the largest record.
 const MAX_MESSAGE: usize = 8 << 20;
-/// Maximum size of a received snapshot in storage format 1, in bytes. Such a snapshot is the whole state in one buffer.
-pub const MAX_SNAPSHOT: usize = 1 << 30;
+/// Maximum size of a received snapshot of an in-memory state, in bytes.
+const MAX_SNAPSHOT: usize = 1 << 30;

@@ -7,7 +7,6 @@ pub mod changes;
 pub mod dead_members;
 pub mod discovery;
 pub mod force_new_cluster;
-pub mod format_guard;
 pub mod local_node;
 pub mod retirement;
 pub mod survey;

@@ -283,18 +283,8 @@ impl Node {
         }
     }
 
-    /// Like [`Node::common_format`], but only a query: members with an older format may still join. Returns `None` if a
-    /// member does not answer.
-    pub async fn readable_format(&self) -> Option<u32> {
-        self.service.changes.readable_format().await.map(|(format, _)| format)
-    }
-
-    /// Returns the newest storage format that all members can read, including configured peers that answer but have not
-    /// joined yet. Returns 1 if a member does not answer, or is joining right now.
-    ///
-    /// For the next 10 s, this node refuses to add a member that cannot read that format. So propose the record that
-    /// raises the format immediately, and on this node.
-    pub async fn common_format(&self) -> u32 {
-        self.service.changes.common_format().await.unwrap_or(1)
+    /// The storage format of this member's files.
+    pub fn format(&self) -> u32 {
+        self.store().format()
     }
 }

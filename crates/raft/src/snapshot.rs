@@ -4,4 +4,4 @@
 pub mod compaction;
 pub mod data;
 pub mod incoming_checkpoint;
-pub mod incoming_format_1;
+pub mod incoming_whole;

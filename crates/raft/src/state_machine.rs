@@ -129,7 +129,7 @@ fn unreadable(error: impl Display) -> StorageError {
     io::Error::new(io::ErrorKind::InvalidData, format!("cannot read the snapshot: {error}"))
 }
 
-/// Converts a stored snapshot of format 1, which has the whole state in one buffer, to openraft's type.
+/// Converts a stored snapshot, which has the whole state in one buffer, to openraft's type.
 fn whole(snapshot: wire::Snapshot) -> Result<Snapshot, StorageError> {
     let meta = codec::read_meta(snapshot.meta.unwrap_or_default()).map_err(unreadable)?;
     Ok(Snapshot { meta, snapshot: SnapshotData::Whole(snapshot.state) })

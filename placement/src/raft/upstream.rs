@@ -3,17 +3,11 @@
 //! Upstream's replicas have the same list of members, and send their own Raft messages to this port. During a rollback,
 //! these messages show that upstream's replicas are running, and whether they have elected a leader.
 
-use std::io;
-use std::pin::Pin;
-use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use identity::Peer;
 use identity::server::Connection;
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::watch;
 use tokio::time::Instant;
-use tonic::transport::server::Connected;
 
 /// Type byte of an AppendEntries request in hashicorp/raft, which upstream uses. Only leaders send it.
 const APPEND_ENTRIES: u8 = 0;
@@ -54,8 +48,9 @@ impl Upstream {
     }
 
     /// Wraps a connection, so that its first bytes are checked for a message of upstream.
-    pub fn watch(&self, connection: Connection) -> Watched {
-        Watched { connection, upstream: Some(self.clone()) }
+    pub fn watch(&self, connection: Connection) -> Connection {
+        let upstream = self.clone();
+        connection.showing_first_read(move |first| upstream.detect(first))
     }
 
     /// Records the time if `first`, the first bytes of a connection, is a message of hashicorp/raft. Such a message
@@ -69,56 +64,5 @@ impl Upstream {
                 last.leader = now;
             }
         });
-    }
-}
-
-pub(super) struct Watched {
-    connection: Connection,
-    /// The detector that gets the first read. `None` after that read.
-    upstream: Option<Upstream>,
-}
-
-impl Connected for Watched {
-    type ConnectInfo = Peer;
-
-    fn connect_info(&self) -> Peer {
-        self.connection.connect_info()
-    }
-}
-
-impl AsyncRead for Watched {
-    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        let before = buf.filled().len();
-        ready!(Pin::new(&mut self.connection).poll_read(cx, buf))?;
-        if let Some(upstream) = self.upstream.take() {
-            upstream.detect(&buf.filled()[before..]);
-        }
-        Poll::Ready(Ok(()))
-    }
-}
-
-impl AsyncWrite for Watched {
-    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.connection).poll_write(cx, buf)
-    }
-
-    fn poll_write_vectored(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        bufs: &[io::IoSlice<'_>],
-    ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.connection).poll_write_vectored(cx, bufs)
-    }
-
-    fn is_write_vectored(&self) -> bool {
-        self.connection.is_write_vectored()
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.connection).poll_flush(cx)
-    }
-
-    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.connection).poll_shutdown(cx)
     }
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actor_placement::grpc::{KEEPALIVE, PlacementService, admission};
+use grpc_server::Admission;
 use grpc_server::{LastRead, RequestBody};
 use http::{HeaderValue, Request, Response};
 use identity::server::Incoming;
@@ -28,26 +29,27 @@ const RETRY: Duration = Duration::from_secs(2);
 pub struct RingPort {
     address: String,
     port: u16,
-    max_connections: usize,
+    admission: Admission,
     /// How to get the certificate with the placement service's identity from sentry. `None` without mTLS.
     workload: Option<WorkloadOptions>,
     service: RingService,
 }
 
 impl RingPort {
-    pub fn new(config: &Config, port: u16, service: RingService) -> Self {
+    /// `main` is the admission of the port for jobs.
+    pub fn new(config: &Config, port: u16, main: &Admission, service: RingService) -> Self {
         let app_id = ControlPlaneService::Placement.app_id();
         let workload = config.workload.clone().map(|own| WorkloadOptions { app_id, ..own });
         Self {
             address: config.listen.listen_address.clone(),
             port,
-            max_connections: config.max_connections,
+            admission: admission(workload.is_some(), KEEPALIVE).total(config.max_connections).counted_with(main),
             workload,
             service,
         }
     }
 
-    /// Obtains the certificate, and serves the port. If sentry refuses, as an earlier release may during an upgrade,
+    /// Obtains the certificate, and serves the port. If sentry refuses, as it may during an upgrade,
     /// this retries without affecting the rest of the scheduler.
     pub async fn run(self, stop: CancellationToken) -> Result<(), BoxError> {
         while !stop.is_cancelled() {
@@ -70,8 +72,7 @@ impl RingPort {
         let Some(Ok(())) = stop.run_until_cancelled(security.ready()).await else { return Ok(()) };
         let listener = admin::listen(&self.address, self.port).await?;
         let incoming = Incoming::new(listener, security.server(PeerRule::AnySpiffeId));
-        let admission = admission(self.workload.is_some(), KEEPALIVE).total(self.max_connections);
-        grpc_server::serve(incoming, self.service.clone(), admission, stop.clone()).await
+        grpc_server::serve(incoming, self.service.clone(), self.admission.clone(), stop.clone()).await
     }
 }
 
@@ -115,6 +116,4 @@ impl grpc_server::Connection for Connection {
     fn last_read(&self) -> Option<LastRead> {
         Some(self.2.clone())
     }
-
-    fn ended(&self, _end: grpc_server::End) {}
 }

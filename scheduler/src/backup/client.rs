@@ -104,10 +104,7 @@ impl Client {
 fn explained(status: &Status) -> BoxError {
     match std::error::Error::source(status) {
         Some(cause) => format!("the connection has failed: {}", runtime::error_chain(cause)).into(),
-        None if status.code() == Code::Unimplemented => {
-            "this replica or its leader does not support backups: it runs an earlier release, or upstream's scheduler"
-                .into()
-        }
+        None if status.code() == Code::Unimplemented => "this is upstream's scheduler, which has no backups".into(),
         None => status.message().into(),
     }
 }

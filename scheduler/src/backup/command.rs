@@ -37,8 +37,8 @@ pub struct Backup {
     /// A new file, a folder for a file with the date in its name, or - for standard output.
     #[arg(default_value = STANDARD)]
     path: PathBuf,
-    /// Number of dated backups to keep in the folder. Older ones are deleted after this backup, but not the last
-    /// one before the jobs fell by more than half.
+    /// Number of dated backups to keep in the folder. Older ones are deleted after this backup. Up to half of those that
+    /// are kept are from just before the jobs fell by more than half.
     #[arg(long, value_name = "NUMBER")]
     keep: Option<NonZeroUsize>,
     /// Read the file jobs.redb of a replica that does not run, or one that was set aside, instead of asking a scheduler.

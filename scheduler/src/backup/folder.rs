@@ -90,6 +90,9 @@ fn count_jobs(backups: &[PathBuf]) -> Vec<Option<u64>> {
 /// clock made its name sort earlier.
 pub fn prune(new: &Path, keep: NonZeroUsize) -> io::Result<()> {
     let mut backups = all_dated(folder_of(new))?;
+    if backups.len() <= keep.get() {
+        return Ok(());
+    }
     backups.sort_by_key(|path| path == new);
     retention::surplus(&count_jobs(&backups), keep).into_iter().try_for_each(|index| fs::remove_file(&backups[index]))
 }

@@ -26,7 +26,7 @@ pub fn save(store: &Path, output: impl Write) -> Result<u64, BoxError> {
     }
     // Holding the store open keeps a replica from starting on it.
     let opened = Store::open_to_read(store)?;
-    opened.admit(ReplicatedState::NEWEST_FORMAT)?;
+    opened.admit(ReplicatedState::FORMAT)?;
     let links = links_to_folder(store)
         .map_err(|error| format!("cannot create symlinks in a temporary folder; set TMPDIR to use another: {error}"))?;
     let linked = links.path().join(STORE_FILE);

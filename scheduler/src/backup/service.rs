@@ -69,9 +69,7 @@ fn forwarded<T>(message: T) -> Request<T> {
 
 #[tonic::async_trait]
 impl Backups for BackupService {
-    type SaveStream = BoxStream<BackupChunk>;
-
-    async fn save(&self, request: Request<SaveBackup>) -> Result<Response<Self::SaveStream>, Status> {
+    async fn save(&self, request: Request<SaveBackup>) -> Result<Response<BoxStream<BackupChunk>>, Status> {
         if let Some(mut leader) = self.other_leader(may_forward(&request)).await? {
             return Ok(Response::new(leader.save(forwarded(SaveBackup {})).await?.into_inner().boxed()));
         }

@@ -1,5 +1,5 @@
 //! Decisions about the cluster of scheduler replicas: which replicas are announced to sidecars, whose clock is trusted,
-//! whether the scheduler places actors, and when a store is repaired, cleaned up or raised to a new format.
+//! whether the scheduler places actors, and when a store is repaired or cleaned up.
 
 pub(crate) mod assignment;
 pub(crate) mod authority;
@@ -8,5 +8,4 @@ pub(crate) mod hosts;
 pub(crate) mod newcomers;
 pub(crate) mod orphans;
 pub mod recovery;
-pub(crate) mod rollback_window;
 pub(crate) mod room;

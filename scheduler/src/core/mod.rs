@@ -20,7 +20,6 @@ pub use cluster::authority::{
 pub use cluster::clock_skew::{ClockNews, MAX_CLOCK_SKEW, Timekeeper};
 pub use cluster::hosts::{Hosts, SentHosts};
 pub use cluster::orphans::{Fate, Orphans};
-pub use cluster::rollback_window::RollbackWindow;
 pub use cluster::room::{Room, Space};
 pub use delivery::arrivals::Arrivals;
 pub use delivery::delivery_tracker::{DeliveryTracker, UnknownId};

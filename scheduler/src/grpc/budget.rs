@@ -3,21 +3,20 @@
 //! Without a limit, one tenant could exhaust the memory: a job may have many megabytes, a list may contain all jobs of
 //! an app, and each sidecar may send hundreds of requests at the same time.
 
-use std::collections::HashMap;
-use std::hash::{BuildHasher as _, Hash};
+use std::hash::{BuildHasher as _, Hash, RandomState};
 use std::mem;
 use std::pin::Pin;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
+use client_limits::InUse;
 use grpc_server::{PerTenant, Tenant, announced_length};
 use hyper::body::{Frame, SizeHint};
 use identity::Peer;
 use parking_lot::Mutex;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::body::Body;
 use tonic::{Request, Status};
 
@@ -40,21 +39,25 @@ const LIST_WAIT_TIMEOUT: Duration = Duration::from_secs(15);
 #[derive(Debug)]
 pub struct Budget {
     /// The pool for requests, and for the unsent messages of streams.
-    requests: Semaphore,
+    requests: Arc<Semaphore>,
     /// The pool for lists and other large responses. They wait until it has room, instead of failing at once.
-    lists: Semaphore,
+    lists: Arc<Semaphore>,
     /// The pool for job content that is read from the store for a delivery. It has half the size of `requests`, so that
     /// the resulting messages fit in there.
     deliveries: Arc<Semaphore>,
     size: usize,
-    /// For each actor type and concurrency limit, keyed by its hash, the number of streams that name it. `NAME` is
-    /// charged once per entry.
-    names: Mutex<HashMap<u64, usize>>,
+    /// The charge of `NAME` for each actor type and concurrency limit that a stream names, by its hash.
+    names: InUse<u64, Option<OwnedSemaphorePermit>>,
+    hasher: RandomState,
     /// Size limit of one job, in bytes.
     job: usize,
 }
 
 impl Budget {
+    fn take(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
+        self.requests.clone().try_acquire_many_owned(permits(bytes)).ok()
+    }
+
     /// Waits until `bytes` of memory are available for the content of a job that is about to be delivered.
     pub async fn for_delivery(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
         self.deliveries.clone().acquire_many_owned(permits(bytes.min(self.size / 2))).await.ok()
@@ -82,8 +85,16 @@ impl Budgets {
     pub fn of(&self, peer: &Peer) -> Arc<Budget> {
         self.in_use.get_or(Tenant::of(peer), || {
             let size = budget_for(self.job);
-            let [requests, lists, deliveries] = [size, size, size / 2].map(Semaphore::new);
-            Budget { requests, lists, deliveries: deliveries.into(), size, names: Mutex::default(), job: self.job }
+            let [requests, lists, deliveries] = [size, size, size / 2].map(|bytes| Arc::new(Semaphore::new(bytes)));
+            Budget {
+                requests,
+                lists,
+                deliveries,
+                size,
+                names: InUse::default(),
+                hasher: RandomState::new(),
+                job: self.job,
+            }
         })
     }
 }
@@ -95,9 +106,9 @@ pub struct Reservation {
     /// The length in bytes of the request's first message, as announced in its gRPC header.
     first_length: OnceLock<usize>,
     budget: Arc<Budget>,
-    for_requests: AtomicUsize,
-    for_lists: AtomicUsize,
-    names: Mutex<Vec<u64>>,
+    for_requests: Mutex<Option<OwnedSemaphorePermit>>,
+    for_lists: Mutex<Option<OwnedSemaphorePermit>>,
+    names: Mutex<Vec<Arc<Option<OwnedSemaphorePermit>>>>,
 }
 
 impl Reservation {
@@ -108,13 +119,8 @@ impl Reservation {
     }
 
     pub fn new(budget: Arc<Budget>) -> Self {
-        Self {
-            first_length: OnceLock::new(),
-            budget,
-            for_requests: AtomicUsize::new(0),
-            for_lists: AtomicUsize::new(0),
-            names: Mutex::default(),
-        }
+        let (for_requests, for_lists, names) = Default::default();
+        Self { first_length: OnceLock::new(), budget, for_requests, for_lists, names }
     }
 
     /// The reservation of a request that came from a sidecar.
@@ -128,56 +134,34 @@ impl Reservation {
 
     /// Reserves memory. Fails if there is not enough.
     pub fn reserve(&self, bytes: usize) -> Result<(), Refusal> {
-        let permit = self.budget.requests.try_acquire_many(permits(bytes)).map_err(|_| Refusal::Busy)?;
-        keep(&self.for_requests, permit);
-        Ok(())
+        keep(&self.for_requests, self.budget.take(bytes))
     }
 
     /// Reserves the memory that the leader needs to track one actor type or concurrency limit that a job stream names.
     pub fn reserve_name(&self, name: impl Hash) -> Result<(), Refusal> {
         self.reserve(NAME_IN_STREAM)?;
-        let mut names = self.budget.names.lock();
-        let name = names.hasher().hash_one(name);
-        if !names.contains_key(&name) {
-            self.budget.requests.try_acquire_many(permits(NAME)).map_err(|_| Refusal::Busy)?.forget();
-        }
-        *names.entry(name).or_default() += 1;
-        self.names.lock().push(name);
-        Ok(())
+        let charge = self.budget.names.get_or(self.budget.hasher.hash_one(name), || self.budget.take(NAME));
+        charge.is_some().then(|| self.names.lock().push(charge)).ok_or(Refusal::Busy)
     }
 
     fn release(&self, bytes: usize) {
-        self.for_requests.fetch_sub(bytes, Ordering::Relaxed);
-        self.budget.requests.add_permits(bytes);
+        drop(self.for_requests.lock().as_mut().and_then(|reserved| reserved.split(bytes)));
     }
 
     /// Waits for the memory for a list. If a list is larger than the budget, it waits for the whole budget. Fails after
     /// `LIST_WAIT_TIMEOUT`.
     pub async fn reserve_for_list(&self, bytes: usize) -> Result<(), Refusal> {
-        let permit = self.budget.lists.acquire_many(permits(bytes.min(self.budget.size)));
-        let permit = tokio::time::timeout(LIST_WAIT_TIMEOUT, permit).await.ok().and_then(Result::ok);
-        keep(&self.for_lists, permit.ok_or(Refusal::Busy)?);
-        Ok(())
+        let permit = self.budget.lists.clone().acquire_many_owned(permits(bytes.min(self.budget.size)));
+        keep(&self.for_lists, tokio::time::timeout(LIST_WAIT_TIMEOUT, permit).await.ok().and_then(Result::ok))
     }
 }
 
-fn keep(reserved: &AtomicUsize, permit: SemaphorePermit<'_>) {
-    reserved.fetch_add(permit.num_permits(), Ordering::Relaxed);
-    permit.forget();
-}
-
-impl Drop for Reservation {
-    fn drop(&mut self) {
-        for name in self.names.get_mut() {
-            let mut names = self.budget.names.lock();
-            if *names.entry(*name).and_modify(|streams| *streams -= 1).or_default() == 0 {
-                names.remove(name);
-                self.budget.requests.add_permits(NAME);
-            }
-        }
-        self.budget.requests.add_permits(*self.for_requests.get_mut());
-        self.budget.lists.add_permits(*self.for_lists.get_mut());
-    }
+/// Adds a permit to the `reserved` ones. Fails if there is none.
+fn keep(reserved: &Mutex<Option<OwnedSemaphorePermit>>, permit: Option<OwnedSemaphorePermit>) -> Result<(), Refusal> {
+    let (mut permit, mut reserved) = (permit.ok_or(Refusal::Busy)?, reserved.lock());
+    reserved.take().into_iter().for_each(|earlier| permit.merge(earlier));
+    *reserved = Some(permit);
+    Ok(())
 }
 
 fn permits(bytes: usize) -> u32 {

@@ -109,12 +109,10 @@ async fn carry(leader: Channel, mut queue: mpsc::Receiver<Waiting>) -> Result<()
 
 #[tonic::async_trait]
 impl Forwarding for LeaderService {
-    type ScheduleJobsStream = BoxStream<ForwardedAnswer>;
-
     async fn schedule_jobs(
         &self,
         jobs: Request<Streaming<ForwardedJob>>,
-    ) -> Result<Response<Self::ScheduleJobsStream>, Status> {
+    ) -> Result<Response<BoxStream<ForwardedAnswer>>, Status> {
         let (leader, store) = (self.clone(), self.0.clone());
         // End the stream with the leadership. Left open, it would delay the shutdown of a replica that has handed over.
         let jobs = jobs.into_inner().take_until(async move { store.until_not_leading().await });
@@ -162,12 +160,10 @@ mod tests {
 
     #[tonic::async_trait]
     impl Forwarding for Leader {
-        type ScheduleJobsStream = BoxStream<ForwardedAnswer>;
-
         async fn schedule_jobs(
             &self,
             jobs: Request<Streaming<ForwardedJob>>,
-        ) -> Result<Response<Self::ScheduleJobsStream>, Status> {
+        ) -> Result<Response<BoxStream<ForwardedAnswer>>, Status> {
             let schedule = |_id: RequestId, job: ScheduleJobRequest| async move {
                 match &*job.name {
                     "known" => Err(Status::already_exists("it exists")),

@@ -8,11 +8,9 @@ use proto::scheduler::v1::scheduler_server::{Scheduler, SchedulerServer};
 use proto::scheduler::v1::{
     DeleteByMetadataRequest, DeleteByMetadataResponse, DeleteByNamePrefixRequest, DeleteByNamePrefixResponse,
     DeleteJobRequest, DeleteJobResponse, GetJobRequest, GetJobResponse, ListJobsRequest, ListJobsResponse,
-    PlacementOrder, ReportActorTypesRequest, ScheduleJobRequest, ScheduleJobResponse, WatchHostsRequest,
-    WatchHostsResponse, WatchJobsRequest, WatchJobsResponse,
+    ScheduleJobRequest, ScheduleJobResponse,
 };
-use tonic::codegen::BoxStream;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Request, Response, Status};
 
 use super::request_id::request_id;
 use crate::core::{Counter, Existing, InvalidJob, JobRecord, MAX_INLINE, RequestId, Selection};
@@ -62,12 +60,9 @@ impl LeaderService {
     }
 }
 
+/// The streams of sidecars stay with the replica that they were opened to, so their methods are not implemented here.
 #[tonic::async_trait]
 impl Scheduler for LeaderService {
-    type WatchJobsStream = BoxStream<WatchJobsResponse>;
-    type WatchHostsStream = BoxStream<WatchHostsResponse>;
-    type ReportActorTypesStream = BoxStream<PlacementOrder>;
-
     async fn schedule_job(
         &self,
         request: Request<ScheduleJobRequest>,
@@ -119,26 +114,5 @@ impl Scheduler for LeaderService {
         let selection = Selection::of(&wire::target(metadata.as_ref())?).with_name_prefix(&name_prefix);
         jobs.delete(&selection, drop).await?;
         Ok(Response::new(DeleteByNamePrefixResponse {}))
-    }
-
-    async fn watch_jobs(
-        &self,
-        _request: Request<Streaming<WatchJobsRequest>>,
-    ) -> Result<Response<Self::WatchJobsStream>, Status> {
-        Err(Status::unimplemented("streams stay with the replica that sidecars opened them to"))
-    }
-
-    async fn watch_hosts(
-        &self,
-        _request: Request<WatchHostsRequest>,
-    ) -> Result<Response<Self::WatchHostsStream>, Status> {
-        Err(Status::unimplemented("every replica sends the list of replicas to its own sidecars"))
-    }
-
-    async fn report_actor_types(
-        &self,
-        _request: Request<Streaming<ReportActorTypesRequest>>,
-    ) -> Result<Response<Self::ReportActorTypesStream>, Status> {
-        Err(Status::unimplemented("streams stay with the replica that sidecars opened them to"))
     }
 }

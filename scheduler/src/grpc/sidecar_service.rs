@@ -138,10 +138,6 @@ impl HostsWatcher {
 
 #[tonic::async_trait]
 impl Scheduler for SidecarService {
-    type WatchJobsStream = BoxStream<WatchJobsResponse>;
-    type WatchHostsStream = BoxStream<WatchHostsResponse>;
-    type ReportActorTypesStream = BoxStream<PlacementOrder>;
-
     async fn schedule_job(
         &self,
         request: Request<ScheduleJobRequest>,
@@ -222,7 +218,7 @@ impl Scheduler for SidecarService {
     async fn watch_jobs(
         &self,
         mut request: Request<Streaming<WatchJobsRequest>>,
-    ) -> Result<Response<Self::WatchJobsStream>, Status> {
+    ) -> Result<Response<BoxStream<WatchJobsResponse>>, Status> {
         let first = request.get_mut().message().await?.unwrap_or_default();
         let has_lost_fields = Reservation::of(&request).is_some_and(|sent| sent.has_lost_fields(&first));
         let Some(WatchJobRequestType::Initial(initial)) = first.watch_job_request_type else {
@@ -267,7 +263,7 @@ impl Scheduler for SidecarService {
     async fn watch_hosts(
         &self,
         request: Request<WatchHostsRequest>,
-    ) -> Result<Response<Self::WatchHostsStream>, Status> {
+    ) -> Result<Response<BoxStream<WatchHostsResponse>>, Status> {
         let user_agent = request.metadata().get("user-agent").and_then(|agent| agent.to_str().ok());
         let namespace = match Caller::of(peer::of(&request), self.mtls) {
             Caller::Named(id) => Some(id.namespace().as_str().into()),
@@ -287,7 +283,7 @@ impl Scheduler for SidecarService {
     async fn report_actor_types(
         &self,
         _request: Request<Streaming<ReportActorTypesRequest>>,
-    ) -> Result<Response<Self::ReportActorTypesStream>, Status> {
+    ) -> Result<Response<BoxStream<PlacementOrder>>, Status> {
         Err(Status::unimplemented("placement is not enabled on this scheduler"))
     }
 }

@@ -55,9 +55,8 @@ pub enum Refusal {
     Busy,
     #[error("a job of {size} bytes is above the limit of {max}: raise dapr_scheduler.maxJobSize (--max-job-size)")]
     TooLarge { size: usize, max: usize },
-    /// The records of a request do not fit into one log entry. That happens with a large job while the store is in
-    /// format 1, or with very many jobs in one request.
-    #[error("a request of {size} bytes is above the limit of {max}: if an upgrade is in progress, try again after it")]
+    /// The records of a request do not fit into one log entry. That happens with very many jobs in one request.
+    #[error("a request of {size} bytes is above the limit of {max}: send fewer jobs at once")]
     LongEntry { size: usize, max: usize },
     #[error("the list would have more than {max} bytes: ask for fewer jobs, or take a backup")]
     LongList { max: usize },

@@ -36,9 +36,7 @@ impl LinksService {
 
 #[tonic::async_trait]
 impl Links for LinksService {
-    type CarryStream = BoxStream<ToFollower>;
-
-    async fn carry(&self, request: Request<Streaming<ToLeader>>) -> Result<Response<Self::CarryStream>, Status> {
+    async fn carry(&self, request: Request<Streaming<ToLeader>>) -> Result<Response<BoxStream<ToFollower>>, Status> {
         let (queue, to_follower) = FollowerQueue::new();
         self.0.send(Input::FollowerConnecting { to_leader: Box::pin(request.into_inner()), queue }).await;
         Ok(Response::new(to_follower))

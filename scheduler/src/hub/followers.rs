@@ -28,8 +28,6 @@ struct Follower {
     listed: Listed,
     /// Whether the follower is stopping, and has asked to be removed from that list.
     is_withdrawn: bool,
-    /// Whether the follower answers surveys of its clock and volume. Older releases do not.
-    reports: bool,
     /// The outgoing queue. After an overflow it is `None` and the connection is closed, because no message may be
     /// skipped.
     queue: Option<FollowerQueue>,
@@ -62,13 +60,12 @@ impl Followers {
     }
 
     pub fn insert(&mut self, connection: u64, hello: Hello, queue: FollowerQueue) {
-        let Hello { replica, address, generation, offer, withdrawn, reports, streams: _ } = hello;
+        let Hello { replica, address, generation, offer, withdrawn, .. } = hello;
         let follower = Follower {
             connection,
             address: address.into(),
             listed: Listed { generation, offer: messages::read_offer(offer) },
             is_withdrawn: withdrawn,
-            reports,
             queue: Some(queue),
             is_congested: false,
             last_message: Instant::now(),
@@ -82,17 +79,12 @@ impl Followers {
         self.connected.remove(&replica).map(|follower| follower.address)
     }
 
-    /// Asks each follower that supports it to report its clock and volume. `uptime` is the leader's uptime in
+    /// Asks each follower to report its clock and volume. `uptime` is the leader's uptime in
     /// milliseconds, which the report echoes.
     pub fn survey(&mut self, uptime: u64) {
-        for follower in self.connected.values_mut().filter(|follower| follower.reports) {
+        for follower in self.connected.values_mut() {
             follower.queue.take_if(|queue| !queue.send(LeaderMessage::Survey(uptime)));
         }
-    }
-
-    /// Whether the follower answers surveys.
-    pub fn reports(&self, replica: u64) -> bool {
-        self.connected.get(&replica).is_some_and(|follower| follower.reports)
     }
 
     /// Closes all connections, because the leadership has ended.

@@ -12,6 +12,7 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::input::Uplink;
+use super::shutdown::Phase;
 use super::times::ABSENCE;
 use super::{Hub, messages};
 use crate::core::{Now, StreamId};
@@ -34,7 +35,7 @@ impl Hub {
             streams: self.streams.all().iter().map(|stream| stream.number).collect(),
             generation: self.listed.generation,
             offer: Some(messages::write_offer(&self.listed.offer)),
-            withdrawn: self.withdrawals.is_some(),
+            withdrawn: self.shutdown.has_begun(Phase::Withdrawing),
             reports: true,
         })]);
         for event in self.tracker.report_all() {
@@ -72,7 +73,7 @@ impl Hub {
     /// Asks the leader to remove this replica from the list of replicas that sidecars get. See
     /// [`HubHandle::withdraw`](super::HubHandle::withdraw).
     pub(super) fn withdraw(&mut self, done: oneshot::Sender<()>) {
-        self.withdrawals.get_or_insert_default().push(done);
+        self.shutdown.begin(Phase::Withdrawing, done);
         self.leader_link.send([FollowerMessage::Withdrawn(true)]);
         self.check_withdrawal();
     }
@@ -80,12 +81,10 @@ impl Hub {
     /// Wakes the callers of `withdraw` once this replica is out of the list and all sidecars have closed their streams
     /// here. The last replica is never removed, so it does not wait.
     pub(super) fn check_withdrawal(&mut self) {
-        let Some(waiting) = &mut self.withdrawals else { return };
         let list = &self.hosts.borrow().replicas;
         let is_last = list.keys().all(|address| *address == self.parts.address);
         if is_last || (!list.contains_key(&self.parts.address) && self.streams.all().is_empty()) {
-            // Dropping the senders wakes the callers.
-            waiting.clear();
+            self.shutdown.finish(Phase::Withdrawing);
         }
     }
 
@@ -106,9 +105,8 @@ impl Hub {
             LeaderMessage::Leads(asked) => {
                 self.leader_link.confirmed(asked);
                 // A reply shows that the leader has the reports that were sent before that heartbeat. Any reply counts
-                // here as the confirmation that the streams are closed. Dropping the senders wakes the callers of
-                // `end_streams`.
-                self.leaving.clear();
+                // here as the confirmation that the streams are closed.
+                self.shutdown.finish(Phase::Leaving);
             }
             LeaderMessage::Deliver(Delivery { stream, job }) => match job.map(codec::read_job) {
                 Some(Ok(job)) => {

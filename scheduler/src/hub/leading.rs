@@ -14,6 +14,7 @@ use runtime::log_limiter::cut;
 use super::follower_queue::FollowerQueue;
 use super::input::Write;
 use super::leader::Leader;
+use super::shutdown::Phase;
 use super::times::{FIRST_HOLD, HOLD, SURVEY_INTERVAL, SURVEY_TIMEOUT};
 use super::{Hub, messages};
 use crate::core::{
@@ -163,7 +164,7 @@ impl Hub {
     /// Updates the list of replicas for all sidecars.
     pub(super) fn check_hosts(&mut self) {
         let Some(leader) = &mut self.leader else { return };
-        let own = (&self.parts.address, self.withdrawals.is_none().then_some(&self.listed));
+        let own = (&self.parts.address, (!self.shutdown.has_begun(Phase::Withdrawing)).then_some(&self.listed));
         let mut present = Vec::new();
         for (address, listed) in self.followers.addresses().chain([own]) {
             match listed {
@@ -230,12 +231,10 @@ impl Hub {
         self.followers.survey(uptime.as_millis().try_into().unwrap_or(u64::MAX));
     }
 
-    /// Handles a follower's message that it has reported all its streams. If it answers surveys, the report counts only
-    /// once its clock is known too.
+    /// Handles a follower's message that it has reported all its streams. The report counts only once its clock is known
+    /// too.
     fn follower_announced(&mut self, replica: u64) {
-        let Some(leader) = self.leader.as_mut().filter(|_| self.followers.reports(replica)) else {
-            return self.streams_reported(replica);
-        };
+        let Some(leader) = &mut self.leader else { return };
         leader.announced.insert(replica);
         leader.next_survey = Duration::ZERO;
         self.survey();

@@ -74,8 +74,7 @@ pub fn write_offer(offer: &Offer) -> WireOffer {
     WireOffer { state: state.into(), address: offer.address.as_deref().map(str::to_owned) }
 }
 
-/// Decodes whether a replica offers to place actors. A replica of an earlier release sends no offer, which counts as
-/// `Off`.
+/// Decodes whether a replica offers to place actors.
 pub fn read_offer(offer: Option<WireOffer>) -> Offer {
     let offer = offer.unwrap_or_default();
     let state = match offer.state() {

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use raft::{Durable as _, NotReplicated};
+use raft::NotReplicated;
 use tokio::time::Instant;
 
 use super::input::{MAX_WRITE, Write};
@@ -94,7 +94,7 @@ impl Writer {
     fn gather(&mut self) -> Vec<Write> {
         let (mut writes, mut size, mut new_jobs) = (Vec::new(), 0, Sizes::default());
         self.replica.machine.with(|state| {
-            let (jobs, quotas) = (state.jobs(), self.limits.quotas(state.format()));
+            let (jobs, quotas) = (state.jobs(), self.limits.quotas());
             while self.waiting.first().is_some_and(|next| size < ENTRY_SIZE && size + next.records.len() <= MAX_WRITE)
                 && let Some(next) = self.waiting.pop()
             {
@@ -202,7 +202,7 @@ impl Writer {
     /// has stored a job as the leader are known.
     pub fn almost_full(&mut self) -> usize {
         self.replica.machine.with(|state| {
-            let quotas = self.limits.quotas(state.format());
+            let quotas = self.limits.quotas();
             self.almost_full.retain(|destination| quotas.is_almost_used(state.jobs().size_of(destination)));
         });
         self.almost_full.len()

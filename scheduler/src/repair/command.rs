@@ -62,7 +62,7 @@ impl Repair {
                 }
                 Err(status) if status.code() == Code::Unimplemented => {
                     return Err(format!(
-                        "{} does not support repair: the port is wrong, or it runs an earlier release",
+                        "{} does not support repair: the port is wrong, or it is upstream's scheduler",
                         self.address
                     )
                     .into());

@@ -18,7 +18,7 @@ use crate::repair::{self, Restart};
 use crate::replica::{Replica, clock_skew, scaling};
 use crate::storage::limits::Limits;
 use crate::storage::paths::UPSTREAM_FOLDER;
-use crate::storage::replicated_state::{FORMAT_2, ReplicatedState};
+use crate::storage::replicated_state::ReplicatedState;
 use crate::storage::volume::{Folder, Unusable, Volume};
 use crate::storage::{ballast, volume};
 use crate::takeover;
@@ -99,8 +99,8 @@ impl Opening<'_> {
         let last_write = clock_skew::last_write(file);
         let opened = Store::verify_file(file).and_then(|()| Store::reopen(file, self.config.synced));
         let store = opened.inspect_err(|error| error.note_in(faults))?.watched_by(faults.clone());
-        store.admit(ReplicatedState::NEWEST_FORMAT)?;
-        if store.format() < FORMAT_2 {
+        store.admit(ReplicatedState::FORMAT)?;
+        if store.format() < ReplicatedState::FORMAT {
             takeover::set_aside_stray_folder(file).map_err(in_folder)?;
             Folder::open_watched(file, faults)?.remove_unfinished().map_err(in_folder)?;
         }
@@ -141,9 +141,6 @@ impl Opening<'_> {
         let started = Node::start_durable(options, store.clone(), volume.clone(), self.limits.log(), transport);
         let (node, machine, tasks) = started.await.inspect_err(|error| error.note_in(faults))?;
         let replica = Replica::new(node, machine, volume, faults.clone());
-        if self.config.store.raise_format {
-            replica.want_newest_format();
-        }
         Ok(Opened { replica, store, origin, tasks })
     }
 }

@@ -40,7 +40,7 @@ pub fn routes(replica: Replica, limits: Limits) -> Router {
 
 async fn readyz(State((replica, limits)): State<(Replica, Limits)>) -> Response {
     let (complete, omitted) = replica.machine.with(|state| (state.is_complete(), state.omitted()));
-    let (status, format, damage) = (replica.node.status(), replica.format(), replica.faults.damage());
+    let (status, format, damage) = (replica.node.status(), replica.node.format(), replica.faults.damage());
     let (room, abstains) = (limits.space().room(), status.abstains);
     let readiness =
         Readiness { status, complete, omitted, format, health: replica.node.health().name(), damage, room, abstains };

@@ -11,7 +11,7 @@ use crate::hub::HubHandle;
 /// How long a stopping replica waits for the results of its deliveries.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(4);
 /// How long a stopping replica waits to be removed from the list of replicas, and for its sidecars to disconnect. That
-/// may never happen: there may be no leader, or one of an earlier release that keeps it listed.
+/// may never happen: there may be no leader.
 const WITHDRAWAL_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a stopping replica waits for the leader to confirm that its streams are closed. There may be no leader.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -36,8 +36,7 @@ pub async fn leave(node: &Node, hub: &HubHandle, placement: Option<&Placement>, 
         placement.leave().await;
     }
     node.transfer_leadership().await;
-    // Withdraw after the drain, because a new list makes sidecars cancel their running jobs. Withdraw after the
-    // leadership transfer, because a new leader of an earlier release would list this replica again.
+    // Withdraw after the drain, because a new list makes sidecars cancel their running jobs.
     if address == AddressFate::Vanishes && timeout(WITHDRAWAL_TIMEOUT, hub.withdraw()).await.is_err() {
         tracing::info!("stopping although some sidecars may still call this replica");
     }

@@ -1,5 +1,4 @@
-//! Encodes and decodes the entries of the Raft log, and the snapshots of store format 1, which hold all jobs in one
-//! blob.
+//! Encodes and decodes the entries of the Raft log, and decodes the snapshot of all jobs in a store of format 1.
 
 use prost::Message as _;
 use proto::jobs::v1 as encoded;
@@ -8,7 +7,10 @@ pub use crate::core::state::encoding::{
     Unreadable, read_destination, read_duration, read_job, read_trigger, write_destination, write_job, write_trigger,
 };
 use crate::core::state::encoding::{read_progress, read_spec, write_progress, write_spec};
-use crate::core::{Existing, Job, JobRecord, Jobs, RequestId, UploadId};
+use crate::core::{Existing, Job, JobRecord, RequestId, UploadId};
+
+/// The store format, which keeps the jobs in a table on disk, and large jobs in parts.
+pub const FORMAT: u32 = 2;
 
 /// Identifies a proposed log entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,8 +23,7 @@ pub struct ProposalId {
 
 impl ProposalId {
     /// The id of all entries that import the jobs of upstream's scheduler. It cannot collide with a normal proposal,
-    /// because a leader's term is at least 1. Entries that raise the format or hold a record of actor placement have
-    /// this id too.
+    /// because a leader's term is at least 1. Entries with a record of actor placement have this id too.
     pub const TAKEOVER: Self = Self { term: 0, number: 0 };
 }
 
@@ -35,26 +36,23 @@ pub struct Entry {
     pub is_complete: bool,
     /// If `is_complete` is set: the number of upstream's jobs that were left out as unusable.
     pub omitted: u64,
-    /// The store format that the cluster uses from this entry on, or 0 if the entry does not change it.
+    /// The store format that this entry needs, or 0 if it names none.
     pub format: u32,
     /// A record of actor placement; empty in all other entries.
     pub placement: Vec<u8>,
 }
 
 /// Encodes the header of an entry. Append the results of `write_record` to complete it.
+///
+/// Each entry names the format, because a blank replica of release d72941c6 stays in format 1 until an entry does.
 pub fn begin_entry(ProposalId { term, number }: ProposalId) -> Vec<u8> {
-    encoded::Batch { term, number, ..encoded::Batch::default() }.encode_to_vec()
+    encoded::Batch { term, number, format: FORMAT, ..encoded::Batch::default() }.encode_to_vec()
 }
 
 /// Encodes the entry that ends the takeover of upstream's jobs. `omitted` is the number of jobs that were left out as
 /// unusable.
 pub fn takeover_end(omitted: u64) -> Vec<u8> {
     encoded::Batch { complete: true, omitted, ..encoded::Batch::default() }.encode_to_vec()
-}
-
-/// An entry that raises the format of the cluster.
-pub fn raise(format: u32) -> Vec<u8> {
-    encoded::Batch { format, ..encoded::Batch::default() }.encode_to_vec()
 }
 
 /// An entry with a record of actor placement.
@@ -115,18 +113,7 @@ fn read_record(change: Option<encoded::record::Change>) -> Result<JobRecord, Unr
     })
 }
 
-/// Encodes all jobs for a snapshot, after a header.
-pub fn write_jobs(jobs: &Jobs) -> Vec<u8> {
-    let encoded::Header { last_version, requests, .. } = jobs.header();
-    let header = encoded::Header { last_version, requests, ..encoded::Header::default() };
-    let mut bytes = header.encode_length_delimited_to_vec();
-    for job in jobs.all() {
-        bytes.extend(write_job(&job).encode_length_delimited_to_vec());
-    }
-    bytes
-}
-
-/// Decodes the header of a snapshot, and its jobs one by one.
+/// Decodes the header of a snapshot in format 1, and its jobs one by one.
 pub fn read_jobs(
     mut bytes: &[u8],
 ) -> Result<(encoded::Header, impl Iterator<Item = Result<Job, Unreadable>>), Unreadable> {
@@ -141,7 +128,7 @@ mod tests {
 
     use super::*;
     use crate::core::{
-        Counter, Destination, FailurePolicy, Progress, Recipients, Request, Rows, Spec, Target, Trigger, Version,
+        Counter, Destination, FailurePolicy, Jobs, Progress, Recipients, Request, Rows, Spec, Target, Trigger, Version,
     };
 
     fn restored(snapshot: &[u8]) -> Result<Jobs, Unreadable> {
@@ -203,26 +190,12 @@ mod tests {
             records: records(),
             is_complete: false,
             omitted: 0,
-            format: 0,
+            format: 2,
             placement: Vec::new(),
         };
         assert_eq!(read_entry(&entry).expect("readable"), expected);
-        (expected.is_complete, expected.omitted, expected.format) = (true, 3, 2);
-        assert_eq!(read_entry(&[entry, takeover_end(3), raise(2)].concat()).expect("readable"), expected);
-    }
-
-    #[test]
-    fn a_snapshot_holds_all_jobs_and_goes_on_counting_versions() {
-        let mut before = Jobs::default();
-        for record in records() {
-            before.apply(record).expect("nothing is there yet");
-        }
-        let mut after = restored(&write_jobs(&before)).expect("readable");
-        assert_eq!((after.size(), after.last_version()), (before.size(), before.last_version()));
-        assert!(after.all().eq(before.all()));
-        let next = put(Request { due_time: Some("1s".into()), ..Request::default() }, Existing::Replace);
-        assert_eq!(after.apply(next.clone()), before.apply(next));
-        assert_eq!(write_jobs(&after), write_jobs(&before));
+        (expected.is_complete, expected.omitted) = (true, 3);
+        assert_eq!(read_entry(&[entry, takeover_end(3)].concat()).expect("readable"), expected);
     }
 
     /// With other bytes a new release could not read the jobs of existing clusters, nor exchange messages with replicas
@@ -256,8 +229,9 @@ mod tests {
         jobs.apply(put).expect("it is new");
         let header = &b"\x0c\x08\x01\x12\x08\xff\xff\xff\xff\xff\xff\xff\xff"[..];
         let snapshot = [header, b"o\x0aU", spec, b"\x10\x01\x1a\x14", times].concat();
-        assert_eq!(write_jobs(&jobs), snapshot);
-        assert!(restored(&snapshot).expect("readable").all().eq(jobs.all()));
+        let restored = restored(&snapshot).expect("readable");
+        assert!(restored.all().eq(jobs.all()));
+        assert_eq!((restored.size(), restored.last_version()), (jobs.size(), jobs.last_version()));
     }
 
     #[test]

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use raft::{LogLimits, MAX_SNAPSHOT};
+use raft::LogLimits;
 use runtime::resources;
 use tokio::time::Instant;
 
@@ -17,19 +17,14 @@ use crate::grpc::status::Refusal;
 use crate::repair;
 use crate::storage::ballast;
 use crate::storage::paths::folder_of;
-use crate::storage::replicated_state::FORMAT_2;
 
 /// Bytes of volume needed per byte of jobs. The jobs are on disk twice while a snapshot arrives or their files are
 /// merged. The last third is for the reserve above the quota, for deleted jobs, and for the Raft log.
 const ON_DISK: u64 = 3;
-/// Bytes of volume needed per byte of jobs in store format 1. Its file sometimes holds two snapshots, and each may take
-/// twice its size.
-const ON_DISK_IN_FORMAT_1: u64 = 8;
 /// Bytes of the container's memory limit needed per byte of jobs that are loaded at once, as for a list.
 const IN_MEMORY: u64 = 4;
-/// Upper bound in bytes on the jobs that are loaded at once. It leaves room for encoding overhead, so that they still
-/// fit into a snapshot of format 1.
-const MAX_IN_MEMORY: usize = MAX_SNAPSHOT / 8 * 7;
+/// Upper bound in bytes on the jobs that are loaded at once.
+const MAX_IN_MEMORY: usize = 896 << 20;
 /// Bytes of Raft log that are kept after a checkpoint, for replicas that are slightly behind. A small volume keeps
 /// less.
 const LOG_KEPT: u64 = 64 << 20;
@@ -45,7 +40,7 @@ const REPORT_HOLDS: Duration = Duration::from_secs(10);
 pub struct Limits {
     /// Size limit of a single job, in bytes.
     pub job: usize,
-    /// Limit in bytes on the jobs that are loaded into memory at once: for a list, or for a snapshot of format 1.
+    /// Limit in bytes on the jobs that are loaded into memory at once, as for a list.
     pub in_memory: usize,
     /// The quotas as the flags set them, before the size of the volumes is considered.
     flags: Quotas,
@@ -123,21 +118,19 @@ impl Limits {
         recent.fold((own.usable, own.room()), |(usable, room), other| (usable.min(other.usable), room.max(other.room)))
     }
 
-    /// Maximum bytes of jobs that the smallest volume can hold in the given store format. In format 1, memory limits
-    /// this too.
-    pub fn capacity(&self, format: u32) -> usize {
-        let (space, _) = self.worst();
-        if format >= FORMAT_2 { size(space / ON_DISK) } else { size(space / ON_DISK_IN_FORMAT_1).min(self.in_memory) }
+    /// Maximum bytes of jobs that the smallest volume can hold.
+    fn capacity(&self) -> usize {
+        size(self.worst().0 / ON_DISK)
     }
 
-    pub fn quotas(&self, format: u32) -> Quotas {
-        Quotas { total: self.flags.total.min(self.capacity(format)), room: self.worst().1, ..self.flags }
+    pub fn quotas(&self) -> Quotas {
+        Quotas { total: self.flags.total.min(self.capacity()), room: self.worst().1, ..self.flags }
     }
 
     /// Maximum bytes of jobs that can be taken over from upstream's scheduler. Memory limits this too, because they are
     /// all loaded at once.
     pub fn takeover(&self) -> usize {
-        self.capacity(FORMAT_2).min(memory())
+        self.capacity().min(memory())
     }
 
     pub fn log(&self) -> LogLimits {
@@ -163,15 +156,15 @@ mod tests {
     const NONE: Quotas = Quotas::NONE;
 
     #[test]
-    fn only_the_volume_and_the_flags_limit_jobs_in_format_2() {
-        let totals = |flags, space: u64| {
+    fn only_the_volume_and_the_flags_limit_jobs() {
+        let total = |flags, space: u64| {
             let limits = Limits { in_memory: 64 << 20, ..Limits::new(Path::new("/jobs.redb"), flags, 0) };
             limits.set_space(Space { usable: space, ..Space::UNKNOWN });
-            [1, 2].map(|format| limits.quotas(format).total >> 20)
+            limits.quotas().total >> 20
         };
-        assert_eq!(totals(NONE, 30 << 30), [64, 10 << 10]);
-        assert_eq!(totals(NONE, 240 << 20), [30, 80]);
-        assert_eq!(totals(Quotas { total: 40 << 20, ..NONE }, 240 << 20), [30, 40]);
+        assert_eq!(total(NONE, 30 << 30), 10 << 10);
+        assert_eq!(total(NONE, 240 << 20), 80);
+        assert_eq!(total(Quotas { total: 40 << 20, ..NONE }, 240 << 20), 40);
     }
 
     #[tokio::test(start_paused = true)]
@@ -180,9 +173,9 @@ mod tests {
         limits.set_space(Space { usable: 900 << 20, ..Space::UNKNOWN });
         limits.reported(1, 300 << 20, Room::Enough);
         limits.reported(2, 600 << 20, Room::Short);
-        assert_eq!(limits.quotas(2), Quotas { total: 100 << 20, room: Room::Short, ..NONE });
+        assert_eq!(limits.quotas(), Quotas { total: 100 << 20, room: Room::Short, ..NONE });
         tokio::time::advance(REPORT_HOLDS).await;
-        assert_eq!(limits.quotas(2), Quotas { total: 300 << 20, ..NONE });
+        assert_eq!(limits.quotas(), Quotas { total: 300 << 20, ..NONE });
     }
 
     #[test]

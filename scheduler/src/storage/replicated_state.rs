@@ -1,8 +1,7 @@
 //! The state machine that Raft replicates: all jobs and the tables of actor hosts.
 //!
-//! It also buffers the applied changes until the hub, the task that delivers jobs, has read them. In store format 2 the
-//! state is saved by *checkpoints*, which write the changed rows to a table on disk. In format 1 it is saved as one
-//! snapshot of all jobs.
+//! It also buffers the applied changes until the hub, the task that delivers jobs, has read them. The state is saved by
+//! *checkpoints*, which write the changed rows to a table on disk.
 
 mod actor_tables;
 mod salvage;
@@ -22,8 +21,6 @@ use crate::core::{AlreadyExists, Change, DiskError, JobRecord, JobView, Jobs, Po
 use crate::storage::codec::{self, Entry, ProposalId, Unreadable};
 use crate::storage::volume::Volume;
 
-/// The store format that keeps the jobs in a table on disk, and stores large jobs in parts.
-pub const FORMAT_2: u32 = 2;
 /// A table of up to this many bytes is assumed to be in the page cache, so its jobs are not prefetched.
 const CACHED: u64 = 32 << 20;
 /// A batch of log entries of up to this many bytes is applied without prefetching its jobs. It has so few records that
@@ -60,8 +57,6 @@ pub struct ReplicatedState {
     actor_tables: ActorTables,
     is_complete: bool,
     omitted: u64,
-    /// The store format; 0 until it is first raised, which means format 1.
-    format: u32,
     /// Raft's metadata of the last checkpoint, which says up to which log entry it reaches.
     saved: Option<Bytes>,
     updates: Vec<Update>,
@@ -79,7 +74,7 @@ impl ReplicatedState {
         let saved = table.get(layout::META)?.map(Bytes::from_owner);
         let jobs = Jobs::open(Rows::on(table), header);
         let actor_tables = ActorTables::open(jobs.rows())?;
-        Ok(Self { jobs, actor_tables, is_complete, omitted, format, saved, updates: vec![Update::Reset], unread: 0 })
+        Ok(Self { jobs, actor_tables, is_complete, omitted, saved, updates: vec![Update::Reset], unread: 0 })
     }
 
     /// Builds the state from `saved`, a snapshot in format 1. Its jobs are written to `rows`, which must be empty.
@@ -108,8 +103,7 @@ impl ReplicatedState {
         self.is_complete
     }
 
-    /// Number of upstream's jobs that the takeover left out as unusable. Only store format 2 records it; otherwise it
-    /// is 0.
+    /// Number of upstream's jobs that the takeover left out as unusable.
     pub fn omitted(&self) -> u64 {
         self.omitted
     }
@@ -163,7 +157,7 @@ fn weight(Change { before, after }: &Change) -> usize {
 }
 
 fn check_format(format: u32) -> Result<(), BoxError> {
-    let newest = ReplicatedState::NEWEST_FORMAT;
+    let newest = ReplicatedState::FORMAT;
     if format > newest {
         return Err(
             format!("the jobs have format {format}, and this release reads up to {newest}: use a later one").into()
@@ -175,7 +169,7 @@ fn check_format(format: u32) -> Result<(), BoxError> {
 impl Durable for ReplicatedState {
     type Volume = Arc<dyn Volume>;
     type Checkpoint = (Arc<dyn RowTable>, Bytes);
-    const NEWEST_FORMAT: u32 = FORMAT_2;
+    const FORMAT: u32 = codec::FORMAT;
 
     fn open(volume: &Self::Volume) -> Result<Self, BoxError> {
         Self::on(volume.last()?.ok_or("the folder beside the store has no jobs: it was removed or replaced")?)
@@ -191,10 +185,6 @@ impl Durable for ReplicatedState {
 
     fn receive(volume: &Self::Volume) -> Result<Box<dyn Incoming<Self>>, BoxError> {
         Ok(Box::new(snapshot::Receiver::new(volume.empty()?, Self::on)))
-    }
-
-    fn format(&self) -> u32 {
-        self.format.max(1)
     }
 
     fn prefetch(&self, entries: &[Bytes]) -> Option<Task<()>> {
@@ -216,7 +206,6 @@ impl Durable for ReplicatedState {
             return self.actor_tables.apply(&placement);
         }
         check_format(format)?;
-        self.format = self.format.max(format);
         let results: Vec<ApplyResult> = if proposal == ProposalId::TAKEOVER {
             self.take_over(records, is_complete, omitted);
             Vec::new()
@@ -237,19 +226,9 @@ impl Durable for ReplicatedState {
         self.jobs.rows().unsaved()
     }
 
-    fn save(&self) -> Task<Vec<u8>> {
-        let (jobs, is_complete) = (self.jobs.clone(), self.is_complete);
-        Box::new(move || {
-            let mut saved = codec::write_jobs(&jobs);
-            jobs.check()?;
-            saved.push(is_complete.into());
-            Ok(saved)
-        })
-    }
-
     fn begin_checkpoint(&mut self, meta: Bytes) -> Task<Self::Checkpoint> {
-        let Self { is_complete, omitted, format, .. } = *self;
-        let header = Header { complete: is_complete, omitted, format, ..self.jobs.header() };
+        let Self { is_complete, omitted, .. } = *self;
+        let header = Header { complete: is_complete, omitted, format: Self::FORMAT, ..self.jobs.header() };
         let size = self.jobs.size();
         let rows = self.jobs.rows_mut();
         self.actor_tables.save(rows);
@@ -304,7 +283,8 @@ mod tests {
 
     #[test]
     fn a_later_format_is_refused_by_its_number() {
-        let error = ReplicatedState::default().apply(&codec::raise(3)).expect_err("it is unknown");
+        let entry = proto::jobs::v1::Batch { format: 3, ..Default::default() }.encode_to_vec();
+        let error = ReplicatedState::default().apply(&entry).expect_err("it is unknown");
         assert_eq!(error.to_string(), "the jobs have format 3, and this release reads up to 2: use a later one");
     }
 

@@ -11,7 +11,6 @@ use crate::core::Room;
 use crate::job_store::JobStore;
 use crate::repair;
 use crate::replica::Replica;
-use crate::storage::replicated_state::FORMAT_2;
 
 /// The highest write rate that is assumed, in bytes per second. The volume is measured again before a disk this fast
 /// could use up the spare room, but within `SHORTEST_INTERVAL` and `LONGEST_INTERVAL`.
@@ -19,7 +18,7 @@ const FASTEST_DISK: u64 = 400 << 20;
 const SHORTEST_INTERVAL: Duration = Duration::from_millis(100);
 const LONGEST_INTERVAL: Duration = Duration::from_secs(1);
 /// While space is short, a checkpoint is written each time the jobs have shrunk by more than this many bytes, or the
-/// last job was deleted. That needs store format 2, and enough room for the checkpoint itself.
+/// last job was deleted. That needs enough room for the checkpoint itself.
 const DELETED: usize = 1 << 20;
 
 pub async fn run(replica: Replica, jobs: JobStore, stop: CancellationToken) -> Result<(), BoxError> {
@@ -61,7 +60,7 @@ async fn watch_volume(replica: &Replica, jobs: &JobStore) -> Result<(), BoxError
         }
         let is_postponed = !space.fits_checkpoint(unsaved);
         replica.node.postpone_checkpoints(is_postponed);
-        if known == Room::Enough || replica.format() < FORMAT_2 {
+        if known == Room::Enough {
             saved_size = None;
         } else if !is_postponed && saved_size.is_none_or(|saved| size + DELETED < saved || (size == 0 && saved > 0)) {
             saved_size = Some(size);

@@ -25,6 +25,4 @@ pub enum Error {
          memory or a larger volume, or roll back to upstream's scheduler and delete some jobs first"
     )]
     NoRoom { size: usize, max: usize },
-    #[error("the job {0:?} is too large for a replica of an earlier release: finish the upgrade")]
-    Large(String),
 }

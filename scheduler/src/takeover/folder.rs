@@ -12,9 +12,7 @@ use tonic::{Request, Response, Status};
 use super::UpstreamJobs;
 use super::error::Error;
 use crate::core::{JobRecord, MAX_INLINE, UploadId};
-use crate::hub::MAX_WRITE;
 use crate::storage::codec;
-use crate::storage::replicated_state::FORMAT_2;
 
 /// Maximum bytes of a log entry that combines several jobs. A larger job gets an entry of its own.
 const ENTRY_SIZE: usize = 256 << 10;
@@ -41,24 +39,20 @@ impl UpstreamFolder {
         UpstreamServer::new(self).max_encoding_message_size(usize::MAX)
     }
 
-    /// Reads the folder, and returns its contents. `format` is the cluster's store format, which decides whether large
-    /// jobs can be split into parts.
-    pub async fn open(&self, format: u32) -> Result<Parts, Status> {
+    /// Reads the folder, and returns its contents.
+    pub async fn open(&self) -> Result<Parts, Status> {
         let Self { path, max } = self.clone();
-        let reading =
-            tokio::task::spawn_blocking(move || find(&path, max)?.map(|jobs| parts(jobs, format)).transpose());
+        let reading = tokio::task::spawn_blocking(move || find(&path, max));
         let found = reading.await.map_err(|error| Status::internal(error.to_string()))?;
         let found = found.map_err(|error| Status::unavailable(runtime::error_chain(&error)))?;
-        Ok(stream::iter(found.into_iter().flatten()).map(Ok).boxed())
+        Ok(stream::iter(found.into_iter().flat_map(parts)).map(Ok).boxed())
     }
 }
 
 #[tonic::async_trait]
 impl Upstream for UpstreamFolder {
-    type ReadStream = Parts;
-
-    async fn read(&self, request: Request<ReadUpstream>) -> Result<Response<Parts>, Status> {
-        Ok(Response::new(self.open(request.get_ref().format).await?))
+    async fn read(&self, _: Request<ReadUpstream>) -> Result<Response<Parts>, Status> {
+        Ok(Response::new(self.open().await?))
     }
 }
 
@@ -86,14 +80,10 @@ pub fn check_size(folder: &Path, max: usize) -> Result<(), Error> {
     }
 }
 
-fn parts(jobs: UpstreamJobs, format: u32) -> Result<impl Iterator<Item = FromUpstream>, Error> {
+fn parts(jobs: UpstreamJobs) -> impl Iterator<Item = FromUpstream> {
     let UpstreamJobs { records, unusable, term, index } = jobs;
-    let has_parts = format >= FORMAT_2;
-    if let Some(spec) = records.iter().filter_map(JobRecord::spec).find(|spec| !has_parts && spec.size() > MAX_WRITE) {
-        return Err(Error::Large(spec.key.to_string()));
-    }
-    let in_parts = move |mut record: JobRecord| {
-        let is_large = has_parts && record.spec().is_some_and(|spec| spec.content.len() > MAX_INLINE);
+    let in_parts = |mut record: JobRecord| {
+        let is_large = record.spec().is_some_and(|spec| spec.content.len() > MAX_INLINE);
         let parts = is_large.then(|| record.take_parts(UploadId(rand::random())));
         parts.into_iter().flatten().chain([record])
     };
@@ -108,7 +98,7 @@ fn parts(jobs: UpstreamJobs, format: u32) -> Result<impl Iterator<Item = FromUps
         }
         Some(Part::Records(entry))
     });
-    Ok([end].into_iter().chain(unusable).chain(entries).map(|part| FromUpstream { part: Some(part) }))
+    [end].into_iter().chain(unusable).chain(entries).map(|part| FromUpstream { part: Some(part) })
 }
 
 #[cfg(test)]
@@ -117,19 +107,15 @@ mod tests {
 
     use super::*;
     use crate::core::{Existing, sample};
+    use crate::hub::MAX_WRITE;
     use crate::storage::replicated_state::ReplicatedState;
 
     #[test]
-    fn a_large_job_is_taken_over_in_parts_or_stops_the_takeover() {
-        let jobs = || UpstreamJobs {
-            records: vec![sample::put(5 << 20, Existing::Keep)],
-            unusable: vec![],
-            term: 1,
-            index: 1,
-        };
-        assert!(matches!(parts(jobs(), 1), Err(Error::Large(key)) if key == "app||ns||app||job"));
+    fn a_large_job_is_taken_over_in_parts() {
+        let jobs =
+            UpstreamJobs { records: vec![sample::put(5 << 20, Existing::Keep)], unusable: vec![], term: 1, index: 1 };
         let mut state = ReplicatedState::default();
-        for FromUpstream { part } in parts(jobs(), FORMAT_2).expect("it can be split") {
+        for FromUpstream { part } in parts(jobs) {
             if let Some(Part::Records(entry)) = part {
                 assert!(entry.len() < MAX_WRITE);
                 state.apply(&entry).expect("an entry");

@@ -16,7 +16,7 @@ use crate::storage::paths::{folder_of, former_name};
 ///
 /// A marker file beside the store records where upstream's database ended when the store was created. If that cannot be
 /// compared with the folder, the store stays in use. The marker has a second copy, so that a flipped bit does not look
-/// like a write. A checksum cannot serve for that, because earlier releases would read a marker with one as changed.
+/// like a write. A checksum cannot serve for that, because release d72941c6 would read a marker with one as changed.
 pub fn set_aside_if_outdated(store: &Path, folder: &Path) -> io::Result<()> {
     let [note, copy] = ["upstream", "upstream.copy"].map(|end| store.with_added_extension(end));
     let found = match last_write(folder) {

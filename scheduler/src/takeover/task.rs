@@ -19,8 +19,7 @@ use super::folder::{Parts, UpstreamFolder};
 use crate::args::StoreOptions;
 use crate::metrics::Metrics;
 use crate::replica::Replica;
-use crate::storage::replicated_state::FORMAT_2;
-use crate::storage::{codec, format};
+use crate::storage::codec::{self, ProposalId};
 
 /// Interval at which a replica checks whether it is the leader.
 const LEADER_CHECK: Duration = Duration::from_millis(50);
@@ -78,33 +77,25 @@ impl TakeoverTask {
     }
 
     async fn take_over(&self) -> Result<(), Status> {
-        // No takeover has finished, so this is a new cluster with no earlier release to roll back to. It can use the
-        // newest format at once.
-        self.replica.want_newest_format();
-        format::raise(&self.replica).await;
         let StoreOptions { members, force_new_cluster, .. } = &self.options;
         let reading: FuturesUnordered<_> = members.iter().map(|(name, address)| self.read(name, address)).collect();
         // With `--force-new-cluster` and no folder of upstream on this replica, the takeover does not need answers from
         // the others.
-        let own = async { read_end(self.folder.open(self.replica.format()).await?).await };
+        let own = async { read_end(self.folder.open().await?).await };
         let is_new = *force_new_cluster && matches!(own.await, Ok(None));
         let needed = if is_new { 0 } else { members.len() / 2 + 1 };
         let mut omitted = 0;
         if let Some(Content { end, jobs }) = newest(needed, reading).await? {
             omitted = self.store(end.jobs, jobs).await?;
         }
-        self.propose(codec::takeover_end(if self.replica.format() >= FORMAT_2 { omitted } else { 0 })).await
+        self.propose(codec::takeover_end(omitted)).await
     }
 
     /// Reads the folder of a replica, which may be this one. `None` if it has none.
     async fn read(&self, name: &str, address: &str) -> Result<Option<Content>, Status> {
         let node = &self.replica.node;
         let address = node.address_of(&Member { name: name.to_owned(), address: address.to_owned() });
-        let parts = if name == node.member().name {
-            self.folder.open(self.replica.format()).await
-        } else {
-            self.ask(&address).await
-        };
+        let parts = if name == node.member().name { self.folder.open().await } else { self.ask(&address).await };
         let content = match parts {
             Ok(parts) => read_end(parts).await,
             Err(status) => Err(status),
@@ -114,8 +105,7 @@ impl TakeoverTask {
 
     async fn ask(&self, address: &str) -> Result<Parts, Status> {
         let client = UpstreamClient::new(self.peers.channel(address)?);
-        let answer =
-            client.max_decoding_message_size(usize::MAX).read(ReadUpstream { format: self.replica.format() }).await?;
+        let answer = client.max_decoding_message_size(usize::MAX).read(ReadUpstream { format: codec::FORMAT }).await?;
         Ok(answer.into_inner().boxed())
     }
 
@@ -141,7 +131,8 @@ impl TakeoverTask {
         Ok(unusable)
     }
 
-    async fn propose(&self, entry: Vec<u8>) -> Result<(), Status> {
+    async fn propose(&self, records: Vec<u8>) -> Result<(), Status> {
+        let entry = [codec::begin_entry(ProposalId::TAKEOVER), records].concat();
         let proposed = self.replica.node.propose(entry.into()).await;
         proposed.map_err(|error| Status::unavailable(runtime::error_chain(&error)))
     }

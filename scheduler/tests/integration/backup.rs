@@ -111,7 +111,7 @@ async fn schedule(sidecar: &Sidecar, name: &str, job: Job) -> Result<(), tonic::
     sidecar.clone().schedule(&sidecar.jobs(), name, job).await
 }
 
-/// Stores a job in parts as soon as the cluster has format 2.
+/// Stores a job in parts as soon as a replica leads.
 async fn schedule_large(sidecar: &Sidecar, job: &Job) {
     let stored = || async { schedule(sidecar, "large", job.clone()).await.ok() };
     testkit::wait_until("the large job is stored", DEADLINE, stored).await;
@@ -283,6 +283,23 @@ async fn a_store_of_format_1_that_was_set_aside_gives_the_recorded_backup_every_
     }
     let (_, messages) = run(&["backup", "--position", "--store", text(&store)], &[]).await.expect("a backup");
     assert!(messages.starts_with("term: ") && !messages.contains("index: 0"), "{messages}");
+}
+
+#[tokio::test]
+async fn the_position_of_a_store_grows_with_its_jobs() {
+    let data = folder();
+    let store = data.path().join("default-dapr-scheduler-server-0/jobs.redb");
+    let (own, mut positions) = (format!("--etcd-data-dir={}", data.path().display()), Vec::new());
+    for name in ["first", "second"] {
+        let source = Replica::start(&[&own]).await;
+        schedule(&source.server.sidecar("app").await, name, job_of(9)).await.expect("it is stored");
+        drop(source.server.stop().await);
+        let read = || async { run(&["backup", "--position", "--store", text(&store)], &[]).await.ok() };
+        let (_, messages) = testkit::wait_until("it is read", DEADLINE, read).await;
+        let numbers = messages.split(|c: char| !c.is_ascii_digit()).filter_map(|number| number.parse().ok());
+        positions.push(numbers.take(2).collect::<Vec<u64>>());
+    }
+    assert!(positions[0][0] < positions[1][0] && positions[0][1] < positions[1][1], "{positions:?}");
 }
 
 #[tokio::test]

@@ -22,11 +22,9 @@ const ROW: [u8; 18] = [0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0];
 /// Where a row has the length of its content.
 const LENGTH: usize = 20;
 
-/// A replica that was killed after it had stored its jobs in format 2. The log has them all, and checkpoints have most.
+/// A replica that was killed after it had stored its jobs. The log has them all, and checkpoints have most.
 async fn killed() -> Replica {
     let mut replica = Replica::start(0, &[free_port()], &["--etcd-snapshot-count=20"]);
-    let is_raised = || async { replica.status().await.filter(|status| status["format"] == 2) };
-    wait_until("the format is raised", DEADLINE, is_raised).await;
     store_jobs(&replica).await;
     replica.process.kill();
     replica
@@ -265,8 +263,6 @@ async fn a_leader_with_a_damaged_table_hands_over_and_gets_the_jobs_from_the_oth
 #[tokio::test]
 async fn a_flipped_bit_that_nothing_reads_is_found_in_the_background() {
     let replica = Replica::start(0, &[free_port()], &[]);
-    let is_raised = || async { replica.status().await.filter(|status| status["format"] == 2) };
-    wait_until("the format is raised", DEADLINE, is_raised).await;
     store_jobs(&replica).await;
     flip_row(&replica, 8);
     let damage = || async { Some(replica.status().await?["damage"].as_str()?.to_owned()) };

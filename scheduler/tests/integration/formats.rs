@@ -4,8 +4,6 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use prost::Message as _;
-use proto::scheduler::v1::Job;
 use scheduler::core::Selection;
 use scheduler::kv::stored;
 use tempfile::TempDir;
@@ -13,9 +11,9 @@ use testkit::http::get;
 use testkit::wait_until;
 
 use crate::server::Server;
-use crate::sidecar::{DEADLINE, Sidecar, once};
+use crate::sidecar::{DEADLINE, Sidecar};
 
-const FLAGS: [&str; 3] = ["--id=0", "--etcd-initial-cluster=0=http://127.0.0.1:0", "--raise-format"];
+const FLAGS: [&str; 2] = ["--id=0", "--etcd-initial-cluster=0=http://127.0.0.1:0"];
 
 fn golden(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/stores").join(name)
@@ -34,11 +32,11 @@ fn written_by_f76a02a5(name: &str) -> TempDir {
 
 /// Waits for format 2. Lists key, finished ticks and bytes of data of each job.
 async fn jobs(server: &Server) -> String {
-    let is_raised = || async {
+    let is_converted = || async {
         let (status, _, body) = get(server.scheduler.health_address.port(), "/readyz", &[]).await.ok()?;
         (status == 200 && body.contains("\"format\":2")).then_some(())
     };
-    wait_until("the format is raised", DEADLINE, is_raised).await;
+    wait_until("the store has format 2", DEADLINE, is_converted).await;
     let list = || async { server.scheduler.jobs.list(Selection::default(), |job| job).await.ok() };
     let lines = wait_until("it leads", DEADLINE, list).await.into_iter().map(|job| {
         let data = stored::write_job(&job).job.and_then(|job| job.payload).unwrap_or_default();
@@ -83,21 +81,4 @@ async fn a_store_of_format_2_and_its_backup_have_all_jobs_and_their_progress() {
         let expected = fs::read_to_string(golden(&format!("{commit}/stopped.txt"))).expect("a list");
         assert_eq!(jobs(&server).await, expected, "the backup of {commit}");
     }
-}
-
-#[tokio::test]
-async fn an_upgraded_cluster_keeps_its_format_until_a_job_needs_the_newest() {
-    let server = Box::pin(Server::member(written_by_f76a02a5("stopped"), &FLAGS[..2])).await;
-    let mut sidecar = server.sidecar("app").await;
-    let format = async || {
-        let (_, _, body) = get(server.scheduler.health_address.port(), "/readyz", &[]).await.expect("an answer");
-        serde_json::from_str::<serde_json::Value>(&body).expect("JSON")["format"].clone()
-    };
-    // Some seconds pass until this job is delivered.
-    sidecar.schedule(&sidecar.jobs(), "small", once("2s")).await.expect("it is stored");
-    sidecar.watch(&[]).await.next().await;
-    assert_eq!(format().await, 1);
-    let data = Some(prost_types::Any { type_url: String::new(), value: vec![0; 5 << 20] }.encode_to_vec().into());
-    sidecar.schedule(&sidecar.jobs(), "large", Job { data, ..once("1h") }).await.expect("it is stored");
-    assert_eq!(format().await, 2);
 }

@@ -80,7 +80,7 @@ fn size(folder: &TempDir) -> u64 {
 async fn a_restart_finds_the_last_checkpoint_and_nothing_later() {
     let folder = tempfile::tempdir().expect("a folder");
     let mut state = ReplicatedState::restore(&volume(&folder).await, None).expect("a folder");
-    state.apply(&[codec::raise(2), codec::takeover_end(3)].concat()).expect("an entry");
+    state.apply(&codec::takeover_end(3)).expect("an entry");
     for (name, meta) in [(1, "first"), (2, "second"), (3, "third")] {
         store(&mut state, name, 10);
         let (write, header) = (state.begin_checkpoint(meta.into()), state.jobs().header());
@@ -93,7 +93,7 @@ async fn a_restart_finds_the_last_checkpoint_and_nothing_later() {
         assert_eq!(names(&state), (1..=name).map(|name| name.to_string()).collect::<Vec<_>>());
         assert_eq!((state.jobs().header(), state.unsaved()), (header, 0));
         assert_eq!(state.last_checkpoint().map(|(meta, _)| meta), Some(meta.into()));
-        assert_eq!((state.format(), state.is_complete(), state.omitted()), (2, true, 3));
+        assert_eq!((state.is_complete(), state.omitted()), (true, 3));
     }
 }
 

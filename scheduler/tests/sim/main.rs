@@ -120,15 +120,7 @@ fn clusters_keep_their_jobs_and_deliver_them() {
     });
     assert_eq!(found, Violations::new());
     if seeds.end - seeds.start >= VARIED_SEEDS {
-        let all = [
-            "checkpoint sent",
-            "job in format 1",
-            "large job",
-            "outdated DNS",
-            "repair",
-            "stand-in",
-            "stream waits for its calls",
-        ];
+        let all = ["checkpoint sent", "large job", "outdated DNS", "repair", "stand-in", "stream waits for its calls"];
         assert_eq!(seen.into_inner(), all.into(), "the seeds must reach all of these");
     }
 }

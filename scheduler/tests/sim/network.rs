@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures::future::{BoxFuture, ready};
 use futures::{Stream, StreamExt as _};
-use proto::raft::v1::{Reply, Request, reply, request};
+use proto::raft::v1::{Reply, Request, request};
 use raft::Transport;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep};
@@ -153,15 +153,9 @@ impl Transport for Wire {
             let ends_checkpoint =
                 matches!(&request.body, Some(request::Body::Snapshot(part)) if part.last && part.format > 1);
             let to = self.dial(&address).await?;
-            let mut reply = self.call(&to, |parts| async move { parts.peers.answer(request).await }).await?;
+            let reply = self.call(&to, |parts| async move { parts.peers.answer(request).await }).await?;
             if ends_checkpoint {
                 world.saw("checkpoint sent");
-            }
-            // For a while the others seem to run the first release, so that the format is raised under load.
-            if let Some(reply::Body::Probe(state)) = &mut reply.body
-                && world.start.elapsed() + ms(10_000) < ms(world.fixed("upgrade", 0..40_000))
-            {
-                state.newest_format = 0;
             }
             Ok(reply)
         })

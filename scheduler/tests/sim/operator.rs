@@ -15,7 +15,7 @@ use raft::core::majority;
 use runtime::CancellationToken;
 use scheduler::core::state::layout;
 use scheduler::core::{PART, Row};
-use scheduler::storage::replicated_state::{FORMAT_2, ReplicatedState};
+use scheduler::storage::replicated_state::ReplicatedState;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::ledger::{Job, Kind, NEXT_DAY, Order, named};
@@ -335,10 +335,6 @@ impl Operator {
         };
         let stays = |number: &usize| world.ledger.lock().stays(*number);
         let all_rows = || replicas.iter().map(|replica| replica.machine.with(|state| rows(state))).collect::<Vec<_>>();
-        for replica in &replicas {
-            replica.want_newest_format();
-        }
-        self.until(HEALS, "format 2", || replicas.iter().all(|replica| replica.format() == FORMAT_2)).await;
         self.until(NONE_LOST, "the delivery of all due jobs", || stored().iter().all(stays)).await;
         let jobs = world.ledger.lock().jobs.len();
         for number in 0..jobs {

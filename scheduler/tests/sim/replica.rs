@@ -28,7 +28,7 @@ use scheduler::replica::stopping::{self, AddressFate};
 use scheduler::replica::{Replica, clock_skew};
 use scheduler::storage::limits::Limits;
 use scheduler::storage::volume::{Unusable, Volume};
-use scheduler::storage::{codec, format, upkeep};
+use scheduler::storage::{codec, upkeep};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -217,7 +217,6 @@ async fn run(wire: &Wire, template: Template, opened: Opened, restart: Restart) 
     let own_tasks = [
         hub_task.simulated(1 << wire.world.fixed("window", 11..24)).run(stop.clone()).boxed(),
         upkeep::run(replica.clone(), jobs.clone(), stop.clone()).boxed(),
-        format::run(replica.clone(), stop.clone()).boxed(),
         clock_skew::run(replica.clone(), jobs, stop.clone()).boxed(),
         verify::run(replica.clone(), store, stop.clone()).boxed(),
         repair.run(stop.clone()).boxed(),
@@ -265,7 +264,7 @@ fn repair_task(replica: Replica, start: (Store, Origin, Restart), hub: HubHandle
 /// Starts the tasks that stand for real ones with sockets or files.
 fn spawn_models(wire: &Wire, replica: &Replica, hub: &HubHandle, stop: &CancellationToken) {
     let mut tasks = vec![follow(wire.clone(), replica.node.clone(), hub.clone()).boxed()];
-    tasks.push(take_over(replica.clone(), wire.world.fixed("stays in format 1", 0..4) == 0).boxed());
+    tasks.push(take_over(replica.clone()).boxed());
     if wire.world.mistake == Some(Mistake::EndsStreams) {
         tasks.push(end_streams_without_leader(replica.node.clone(), hub.clone()).boxed());
     }
@@ -305,14 +304,10 @@ async fn leave(wire: &Wire, node: &Node, hub: &HubHandle) {
     stopping::leave(node, hub, None, AddressFate::Vanishes).await;
 }
 
-/// The takeover, where upstream's scheduler has left no jobs. `is_old`: as a release did that knew only format 1.
-async fn take_over(replica: Replica, is_old: bool) {
+/// The takeover, where upstream's scheduler has left no jobs.
+async fn take_over(replica: Replica) {
     while !replica.machine.with(|state| state.is_complete()) {
         if replica.leads() {
-            if !is_old {
-                replica.want_newest_format();
-                format::raise(&replica).await;
-            }
             drop(replica.node.propose(codec::takeover_end(0).into()).await);
         }
         sleep(ms(50)).await;

@@ -235,9 +235,6 @@ impl Sidecar {
         let store = |parts: Parts| async move {
             LeaderService(parts.jobs).schedule(Some(RequestId(number as u64)), request(number, order)).await?;
             world.note(format_args!("job {number} is acknowledged by {}", parts.replica.node.member().name));
-            if parts.replica.format() == 1 {
-                world.saw("job in format 1");
-            }
             let durable = world.ledger.lock().acknowledge(number);
             durable.unwrap_or_else(|what| world.violate(DURABLE, &what));
             Ok(())

@@ -58,10 +58,8 @@ impl Links {
 
 #[tonic::async_trait]
 impl links_server::Links for Links {
-    type CarryStream = ReceiverStream<Result<ToFollower, Status>>;
-
-    async fn carry(&self, request: Request<Streaming<ToLeader>>) -> Result<Response<Self::CarryStream>, Status> {
-        Ok(Response::new(self.accept(request.into_inner().boxed()).await?.into()))
+    async fn carry(&self, request: Request<Streaming<ToLeader>>) -> Result<Response<BoxStream<ToFollower>>, Status> {
+        Ok(Response::new(ReceiverStream::new(self.accept(request.into_inner().boxed()).await?).boxed()))
     }
 }
 

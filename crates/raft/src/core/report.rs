@@ -51,8 +51,8 @@ pub struct Report {
     pub health: StoreHealth,
     /// The cluster that the member's store belongs to.
     pub cluster: Option<ClusterId>,
-    /// The data in the store. `None` if the member does not answer, runs an earlier release, or has not yet inspected a
-    /// store that it cannot use.
+    /// The data in the store. `None` if the member does not answer, or has not yet inspected a store that
+    /// it cannot use.
     pub holdings: Option<Holdings>,
     /// Whether the store's cluster has been replaced by another one.
     pub is_outdated: bool,

@@ -11,9 +11,10 @@ use futures::future::join_all;
 use openraft::storage::RaftLogStorage as _;
 use tokio::time::Instant;
 
+use crate::core::StoreHealth;
 use crate::node::Node;
 use crate::transport::codec;
-use crate::types::{ClusterId, Contact, LogId, Member, StorageError};
+use crate::types::{ClusterId, LogId, Member, StorageError};
 
 /// How long to wait before a warning names the voters that do not answer. Members that start together answer sooner.
 const LONG_WAIT: Duration = Duration::from_secs(10);
@@ -96,12 +97,12 @@ struct Log {
 async fn log_of(node: &Node, member: &Member) -> Option<Log> {
     let state = node.peers().probe(member).await?;
     // Its unusable store may still hold the dropped entries, so this counts as no answer.
-    if state.had_log && state.stops {
+    if (state.had_log && state.stops) || StoreHealth::named(&state.health).is_some_and(StoreHealth::is_final) {
         return None;
     }
     if ClusterId::parse(&state.cluster) != node.local().cluster() {
         return Some(Log::default());
     }
-    let last = node.peers().last_entry_of(&Contact { node: state.node, member: member.clone() }).await.ok()?;
+    let last = codec::history_in(&state).last();
     Some(Log { last, voters: state.voters.into_values().map(codec::read_member).collect() })
 }

@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use futures::future::try_join_all;
+use futures::future::join_all;
 use openraft::Instant as _;
 use openraft::storage::RaftLogStorage as _;
 use runtime::{BoxError, CancellationToken};
@@ -15,6 +15,7 @@ use tokio::time::timeout;
 
 use crate::VOTER_LEASE;
 use crate::node::Node;
+use crate::transport::codec;
 use crate::types::{Contact, Metrics};
 
 /// Interval of checks whether the leader is lost.
@@ -81,8 +82,9 @@ impl CampaignTask {
         let Ok(own) = self.node.store().clone().get_log_state().await.map(|log| log.last_log_id) else {
             return Ok(false);
         };
-        let theirs = try_join_all(earlier.iter().map(|member| self.node.peers().last_entry_of(member)));
-        Ok(matches!(timeout(CHECK_INTERVAL, theirs).await, Ok(Ok(theirs)) if theirs.iter().all(|last| *last < own)))
+        let states = join_all(earlier.iter().map(|other| self.node.peers().probe_node(other.node, &other.member)));
+        let is_behind = |state: &Option<_>| state.as_ref().is_some_and(|state| codec::history_in(state).last() < own);
+        Ok(timeout(CHECK_INTERVAL, states).await.is_ok_and(|states| states.iter().all(is_behind)))
     }
 
     /// Whether this node may vote for a new leader, itself included. It asks openraft's main loop directly, because the

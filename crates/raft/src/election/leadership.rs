@@ -87,7 +87,7 @@ impl LeadershipTask {
             biased;
             ended = self.watch(stop) => ended,
             failed = self.ping_core() => match failed? {},
-            failed = compaction => match failed? {},
+            never = compaction => match never {},
         }
     }
 

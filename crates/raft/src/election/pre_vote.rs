@@ -2,8 +2,8 @@
 //!
 //! A candidate begins a new term, and the current leader steps down when it sees that term. So a member that was
 //! suspended or partitioned would depose a healthy leader when it returns. The Raft thesis prevents this with Pre-Vote.
-//! Members of earlier releases do not answer openraft's Pre-Vote requests, so this task polls the voters with status
-//! probes instead.
+//! openraft's own Pre-Vote neither compares histories nor waits for slow disks, so this task polls the voters with
+//! status probes instead.
 //!
 //! A new term also voids the votes that slow disks are still storing. So a member that is storing one does not count
 //! toward a majority, and an election gets as much time as the disks need.

@@ -72,8 +72,8 @@ const CLUSTER: &str = "cluster";
 const FORCED: &str = "replaced";
 const VOTE: &str = "vote";
 const PURGED: &str = "purged";
-/// The [`History`] of the purged entries. It counts only if it ends with `PURGED`, because earlier releases do not
-/// update it.
+/// The [`History`] of the purged entries. It counts only if it ends with `PURGED`, because a store
+/// from before this key may have been purged without it.
 const HISTORY: &str = "history";
 const COMMITTED: &str = "committed";
 const SNAPSHOT: &str = "snapshot";
@@ -249,7 +249,7 @@ impl Store {
         store.read_format().map_err(fail)?;
         store.recall().map_err(fail)?;
         // If the store is already barred from Raft, report that fault and not the new error.
-        store.open_known_wal().map_err(|error| store.check_verdict().err().map_or(error, OpenError::from))?;
+        store.open_wal().map_err(|error| store.check_verdict().err().map_or(error, OpenError::from))?;
         Ok(store)
     }
 

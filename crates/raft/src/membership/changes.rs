@@ -14,13 +14,12 @@ use openraft::{ChangeMembers, ServerState};
 use tokio::sync::Mutex;
 use tonic::Status;
 
-use crate::LEADER_LEASE;
 use crate::core::{losing_votes, majority};
-use crate::membership::format_guard::FormatGuard;
 use crate::node::options::Shrinking;
 use crate::state_machine::Raft;
 use crate::transport::network::Peers;
 use crate::types::{Member, Membership, Metrics, NodeId};
+use crate::{ClusterId, LEADER_LEASE};
 
 /// Interval of checks which members have answered.
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
@@ -43,36 +42,11 @@ pub struct MembershipChanges {
     peers: Peers,
     /// Held from reading the members until the change is committed.
     changing: Arc<Mutex<()>>,
-    formats: FormatGuard,
 }
 
 impl MembershipChanges {
     pub(crate) fn new(raft: Raft, peers: Peers) -> Self {
-        Self { raft, formats: FormatGuard::new(peers.store.clone()), peers, changing: Arc::default() }
-    }
-
-    /// Returns the newest storage format that all members can read, and for a while requires it of joining members.
-    /// Returns `None` if a member does not answer, or the membership is changing. See
-    /// [`Node::common_format`](crate::Node::common_format).
-    pub(crate) async fn common_format(&self) -> Option<u32> {
-        let (format, members) = self.readable_format().await?;
-        // `FormatGuard` checks any member that joins after this point.
-        (self.formats.expect(format) && self.members().await.ok()? == members).then_some(format)
-    }
-
-    /// Returns the newest storage format that all members and all reachable configured peers can read, and the
-    /// membership that was probed. Returns `None` if a member does not answer.
-    pub(crate) async fn readable_format(&self) -> Option<(u32, Membership)> {
-        let (peers, local, members) = (&self.peers, &self.peers.local, self.members().await.ok()?);
-        let others = members.nodes().filter(|(id, _)| **id != local.id);
-        let of_members = join_all(others.map(|(id, member)| peers.probe_node(*id, member)));
-        let listed = local.addresses.others();
-        let outside = listed.iter().filter(|other| members.nodes().all(|(_, member)| member.name != other.name));
-        let (of_members, of_others) = tokio::join!(of_members, join_all(outside.map(|other| peers.probe(other))));
-        let of_members: Vec<_> = of_members.into_iter().collect::<Option<_>>()?;
-        let states = of_members.iter().chain(of_others.iter().flatten());
-        let format = states.map(|state| state.newest_format.max(1)).fold(local.newest_format, u32::min);
-        Some((format, members))
+        Self { raft, peers, changing: Arc::default() }
     }
 
     /// Reads the membership from openraft's main loop, because its metrics may be stale.
@@ -91,15 +65,13 @@ impl MembershipChanges {
 
     /// Adds a member as a learner and waits for it to catch up. Then promotes it to a voter and removes its
     /// predecessors.
-    pub(crate) async fn add(&self, node: NodeId, member: Member, newest_format: u32) -> Result<(), Status> {
+    pub(crate) async fn add(&self, node: NodeId, member: Member) -> Result<(), Status> {
         self.confirm_leadership().await?;
-        drop(self.formats.admit(&member.name, newest_format).await?);
         self.update_address(node, &member).await?;
         let name = member.name.clone();
         self.remove_learning_predecessors(node, &name).await?;
-        let caught_up = tokio::time::timeout(CATCH_UP_TIMEOUT, self.catch_up(node, member, newest_format)).await;
+        let caught_up = tokio::time::timeout(CATCH_UP_TIMEOUT, self.catch_up(node, member)).await;
         caught_up.map_err(|_elapsed| Status::deadline_exceeded("the member has not caught up yet"))??;
-        drop(self.formats.admit(&name, newest_format).await?);
 
         let _changing = self.changing.lock().await;
         let members = self.members().await?;
@@ -127,12 +99,11 @@ impl MembershipChanges {
 
     /// Returns when the member has all entries up to its own addition, and answers. That proves that the leader reaches
     /// it: a voter that does not answer could cost the majority.
-    async fn catch_up(&self, node: NodeId, member: Member, newest_format: u32) -> Result<(), Status> {
+    async fn catch_up(&self, node: NodeId, member: Member) -> Result<(), Status> {
         let asked = self.peers.liveness.now();
         // A member repeats its join request while it receives a snapshot. Adding it again could interrupt that
         // transfer.
         if self.members().await?.get_node(&node).is_none() {
-            let _admitted = self.formats.admit(&member.name, newest_format).await?;
             self.raft.add_learner(node, member, false).await.map_err(refused)?;
         }
         let changed = self.raft.with_raft_state(|state| *state.membership_state.effective().log_id());
@@ -232,8 +203,10 @@ impl MembershipChanges {
             // The previous leader may have appended the removal without committing it. A blank entry commits it.
             return self.raft.write_blank().await.map(drop).map_err(refused);
         }
-        // The member may have been repaired since it sent the request.
-        if !peers.probe(damaged).await.is_some_and(|state| state.damaged) {
+        // The member may have been repaired since it sent the request. A store of another cluster is as useless here as
+        // a damaged one.
+        let is_foreign = |cluster: &[u8]| ClusterId::parse(cluster).is_some_and(|it| Some(it) != peers.local.cluster());
+        if !peers.probe(damaged).await.is_some_and(|state| state.damaged || is_foreign(&state.cluster)) {
             return Err(Status::failed_precondition(format!("{} does not report a damaged store", damaged.name)));
         }
         let present = peers.liveness.followers(asked.saturating_sub(LEADER_LEASE));

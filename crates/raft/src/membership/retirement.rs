@@ -7,14 +7,12 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use proto::raft::v1::{self as wire, request};
-use tonic::Code;
 
 use crate::node::Node;
 use crate::types::Contact;
 
 /// Timeout of the request to the leader. The removal needs two commits.
 const RETIRE_TIMEOUT: Duration = Duration::from_secs(10);
-const OF_AN_EARLIER_RELEASE: &str = "it runs an earlier release. Upgrade it, or replace the volume of this replica";
 
 /// Why a member must keep its store for now.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -39,11 +37,7 @@ impl Node {
         let leader = self.find_leader().await.ok_or(NotRetired::NoLeader)?;
         self.liveness().retire();
         let retired = self.peers().ask(&leader, request::Body::Retire(wire::RetireRequest {}), RETIRE_TIMEOUT).await;
-        retired.map_err(|error| {
-            let is_unknown = matches!(error.code(), Code::NotFound | Code::InvalidArgument);
-            let reason = if is_unknown { OF_AN_EARLIER_RELEASE } else { error.message() }.to_owned();
-            NotRetired::Refused { leader: leader.member.name, reason }
-        })
+        retired.map_err(|error| NotRetired::Refused { leader: leader.member.name, reason: error.message().to_owned() })
     }
 
     /// Whether another member says that it leads.

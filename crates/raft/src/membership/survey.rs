@@ -33,8 +33,7 @@ impl Node {
         let has_failed = |leader: &wire::Member| answers().any(|other| other.name == leader.name && !other.leads);
         let report = |(name, state): &(String, Option<ProbeReply>)| {
             let Some(state) = state else { return Report { name: name.clone(), ..Report::default() } };
-            let health =
-                StoreHealth::named(&state.health).or(state.damaged.then_some(StoreHealth::Damaged)).unwrap_or_default();
+            let health = StoreHealth::named(&state.health).unwrap_or_default();
             let (cluster, holdings) = (cluster_of(state), state.holdings.as_ref().map(codec::read_holdings));
             let is_outdated = health == StoreHealth::Replaced
                 || cluster.is_some_and(|cluster| answers().any(|other| has_replaced(other, cluster)));
@@ -59,9 +58,7 @@ fn cluster_of(state: &ProbeReply) -> Option<ClusterId> {
 fn role(state: &ProbeReply, has_leader: bool) -> Role {
     match state {
         ProbeReply { leads: true, .. } => Role::Leads,
-        // Earlier releases, which report no health, never inspect a store that they cannot use. They do not count as
-        // `Closed`, so that no one waits for that inspection.
-        ProbeReply { had_log: true, stops: true, .. } if !state.health.is_empty() => Role::Closed,
+        ProbeReply { had_log: true, stops: true, .. } => Role::Closed,
         _ if has_leader && state.voters.contains_key(&state.node) => Role::Follows,
         _ => Role::Waits,
     }

@@ -58,13 +58,13 @@ impl Node {
         store.flush().await?;
         let opening = store.clone();
         let open = move || -> Result<_, StartError> {
-            let identity = examine(&opening, D::NEWEST_FORMAT)?;
+            let identity = examine(&opening, D::FORMAT)?;
             opening.doubt_last_commit()?;
             Ok((identity, OnDisk::<D>::open(opening, volume, identity.node)?))
         };
         let (identity, state) = store.compute(open).await.map_err(|e| StartError::State(e.into()))??;
         let (machine, durable) = (StateMachine::new(state.clone()), Arc::new(state.clone()));
-        let newest_format = D::NEWEST_FORMAT;
+        let newest_format = D::FORMAT;
         let start = Start { options, store, transport, machine, newest_format, durable: Some((durable, limits)) };
         let (node, tasks) = start.run(identity).await?;
         Ok((node, state.machine, tasks))

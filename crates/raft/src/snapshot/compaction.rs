@@ -1,11 +1,9 @@
-//! Bounds the memory and the log of a member whose state machine is on disk. It triggers checkpoints and snapshots when
+//! Bounds the memory and the log of a member whose state machine is on disk. It triggers a checkpoint when
 //! too much is unsaved or the log has grown, and purges the entries that they cover.
 
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
-
-use runtime::BoxError;
 
 use crate::core::LogLimits;
 use crate::node::Node;
@@ -13,6 +11,8 @@ use crate::state_machine::Checkpoints;
 use crate::transport::service::PeerService;
 use crate::types::Metrics;
 
+/// A snapshot is due at the latest when this many bytes of log have been applied since the last one.
+const LOG_DUE: u64 = 32 << 20;
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// How long a peer may be unresponsive before the leader stops keeping log entries for it, or a follower discards a
 /// partly received snapshot. It allows for a follower not answering while it installs a snapshot.
@@ -26,21 +26,17 @@ pub struct Compaction {
 }
 
 impl Compaction {
-    /// Runs the compaction loop forever. Fails if a checkpoint cannot be written.
-    pub async fn run(&self) -> Result<Infallible, BoxError> {
+    /// Runs the compaction loop forever.
+    pub async fn run(&self) -> Infallible {
         loop {
             self.service.drop_snapshots_older_than(GRACE_PERIOD).await;
             let (store, metrics) = (self.node.store(), self.node.metrics());
             let snapshot = metrics.snapshot.map(|id| id.index);
             let applied = metrics.last_applied.map_or(0, |id| id.index);
-            let may_begin = !self.node.postpones_checkpoints();
-            let is_due = may_begin && self.state.is_due();
-            let is_long = may_begin && store.log_bytes(snapshot, applied) > self.state.log_limit(self.limits.max);
+            let is_long = store.log_bytes(snapshot, applied) > LOG_DUE.min(self.limits.max);
             // Triggers fail only if Raft has stopped, and the task that runs this one reports why.
-            if is_long || (is_due && store.format() > 1) {
+            if (is_long || self.state.is_due()) && !self.node.postpones_checkpoints() {
                 drop(self.node.raft().trigger().snapshot().await);
-            } else if is_due {
-                self.state.free_memory().await?;
             }
             let last = snapshot.and_then(|snapshot| store.last_to_purge(snapshot, self.first_needed(&metrics)));
             if let Some(last) = last.filter(|last| Some(*last) > metrics.purged.map(|id| id.index)) {

@@ -15,7 +15,7 @@ pub type Snapshot = openraft::type_config::alias::SnapshotOf<Types, SnapshotData
 
 /// The content of a snapshot.
 pub enum SnapshotData {
-    /// The whole state in one buffer, as storage format 1 keeps it.
+    /// The whole of an in-memory state, in one buffer.
     Whole(Bytes),
     /// A checkpoint of this member's on-disk state, ready to be sent to a follower.
     Outgoing {

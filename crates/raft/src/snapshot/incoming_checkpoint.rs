@@ -13,7 +13,7 @@ use tonic::Status;
 
 use crate::log::store::Store;
 use crate::snapshot::data::{Arriving, SnapshotData};
-use crate::snapshot::incoming_format_1::Progress;
+use crate::snapshot::incoming_whole::Progress;
 use crate::state_machine::Checkpoints;
 
 /// The checkpoint that a leader is sending, if there is one. Clones share it.

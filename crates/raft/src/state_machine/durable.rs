@@ -1,8 +1,7 @@
 //! The interface of a state machine that persists itself on disk, because it may be larger than memory.
 //!
-//! A cluster begins in storage format 1, in which the [`Store`](crate::Store) has a snapshot of the whole state, as for
-//! an [`Application`](crate::Application). The service upgrades the format by proposing a record. From format 2 on, the
-//! state's own *checkpoints*, which write the applied changes to its volume, serve as Raft's snapshots.
+//! The state's own *checkpoints*, which write the applied changes to its volume, serve as Raft's snapshots. A
+//! [`Store`](crate::Store) of format 1, which may have a snapshot of the whole state, is converted by the first one.
 
 use bytes::Bytes;
 use runtime::BoxError;
@@ -24,19 +23,17 @@ pub trait Durable: Send + Sized + 'static {
     type Volume: Clone + Send + Sync + 'static;
     /// A checkpoint that is on the volume.
     type Checkpoint: Send + 'static;
-    /// The newest format that this release reads.
-    const NEWEST_FORMAT: u32;
+    /// The storage format of the checkpoints, which is at least 2.
+    const FORMAT: u32;
 
     /// Opens the last checkpoint. Fails if there is none.
     fn open(volume: &Self::Volume) -> Result<Self, BoxError>;
-    /// Creates a state in format 1, either empty or from the output of [`Durable::save`]. Any checkpoints on the volume
+    /// Creates a state that is empty, or has the `saved` snapshot of a store in format 1. Any checkpoints on the volume
     /// are ignored.
     fn restore(volume: &Self::Volume, saved: Option<&[u8]>) -> Result<Self, BoxError>;
     /// Begins to receive a checkpoint of another member.
     fn receive(volume: &Self::Volume) -> Result<Box<dyn Incoming<Self>>, BoxError>;
 
-    /// The format that the applied records have set.
-    fn format(&self) -> u32;
     /// Returns a task that preloads the data that these records need, or `None` if applying them will not wait for the
     /// disk.
     fn prefetch(&self, records: &[Bytes]) -> Option<Task<()>>;
@@ -46,8 +43,6 @@ pub trait Durable: Send + Sized + 'static {
     /// checkpoint is writing.
     fn unsaved(&self) -> usize;
 
-    /// Encodes the state as it is now, in format 1.
-    fn save(&self) -> Task<Vec<u8>>;
     /// Returns a task that writes the current state as a checkpoint. After a crash, the volume must have either this
     /// checkpoint or the previous one. Only one checkpoint may be in progress at a time.
     fn begin_checkpoint(&mut self, meta: Bytes) -> Task<Self::Checkpoint>;

@@ -79,7 +79,7 @@ impl<A: Application> Replicated for Machine<A> {
         Box::pin(async move {
             let began = Instant::now();
             let SnapshotData::Whole(state) = data else {
-                return Err(StorageError::other("the snapshot is not in format 1"));
+                return Err(StorageError::other("the snapshot is not that of an in-memory state"));
             };
             let received = wire::Snapshot { meta: Some(codec::meta(&meta)), state };
             let snapshot = received.clone();

@@ -1,7 +1,6 @@
-//! Replicates a [`Durable`] state: applies entries, writes checkpoints and snapshots, and raises the store's format.
+//! Replicates a [`Durable`] state: applies entries, writes checkpoints, and converts a store of format 1.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
 use bytes::Bytes;
@@ -12,7 +11,7 @@ use proto::raft::v1 as wire;
 use runtime::BoxError;
 use tokio::sync::{Mutex, Notify};
 
-use super::{Applied, Machine, Replicated, State, unreadable, whole};
+use super::{Applied, Machine, Replicated, State, unreadable};
 use crate::log::store::Store;
 use crate::node::start_error::StartError;
 use crate::snapshot::data::{Arriving, Meta, Snapshot, SnapshotData};
@@ -24,10 +23,6 @@ use crate::types::{ClusterId, Entry, Member, NodeId, StorageError, Work};
 const UNSAVED_DUE: usize = 8 << 20;
 /// Applying entries waits for a checkpoint when the changes held in memory exceed this many bytes.
 const UNSAVED_LIMIT: usize = 32 << 20;
-/// From format 2 on, a snapshot is due at the latest when this many bytes of log have been applied since the last one.
-const LOG_DUE: u64 = 32 << 20;
-/// The same threshold in format 1. If the last snapshot is larger than this, its size is the threshold.
-const LOG_DUE_IN_FORMAT_1: u64 = 64 << 20;
 
 /// The checkpoint operations of a durable state, with the type of the state erased.
 pub trait Checkpoints: Send + Sync {
@@ -35,11 +30,7 @@ pub trait Checkpoints: Send + Sync {
     fn grown(&self) -> BoxFuture<'_, ()>;
     /// Whether the unsaved changes exceed `UNSAVED_DUE`, and no checkpoint is in progress.
     fn is_due(&self) -> bool;
-    /// Returns after how many bytes of log a snapshot should be taken. From format 2 on, `max` caps the result.
-    fn log_limit(&self, max: u64) -> u64;
-    /// Waits for any checkpoint in progress, and writes another one if the unsaved changes still exceed `UNSAVED_DUE`.
-    fn free_memory(&self) -> BoxFuture<'_, Result<(), StorageError>>;
-    /// Waits for any checkpoint in progress, and then writes a checkpoint, or a snapshot in format 1.
+    /// Waits for any checkpoint in progress, and then writes another one.
     fn write(&self) -> BoxFuture<'_, Result<(), StorageError>>;
     /// Begins to receive a checkpoint. May block.
     fn receive(&self) -> Result<Box<dyn Arriving>, BoxError>;
@@ -49,11 +40,9 @@ pub trait Checkpoints: Send + Sync {
 pub struct OnDisk<D: Durable> {
     pub machine: Machine<D>,
     volume: D::Volume,
-    /// Held while a checkpoint or a snapshot is written or installed.
+    /// Held while a checkpoint is written or installed.
     writing: Arc<Mutex<()>>,
     grown: Arc<Notify>,
-    /// Size of the last snapshot in format 1.
-    snapshot_bytes: Arc<AtomicU64>,
 }
 
 impl<D: Durable> Clone for OnDisk<D> {
@@ -63,7 +52,6 @@ impl<D: Durable> Clone for OnDisk<D> {
             volume: self.volume.clone(),
             writing: self.writing.clone(),
             grown: self.grown.clone(),
-            snapshot_bytes: self.snapshot_bytes.clone(),
         }
     }
 }
@@ -73,8 +61,8 @@ impl<D: Durable> Machine<D> {
     /// Blocks.
     #[allow(clippy::needless_pass_by_value, reason = "the store is closed at the end")]
     pub fn read_stopped(store: Store, volume: D::Volume) -> Result<D, StartError> {
-        store.admit(D::NEWEST_FORMAT)?;
-        let (mut state, _) = load::<D>(&store, &volume)?;
+        store.admit(D::FORMAT)?;
+        let mut state = load::<D>(&store, &volume)?;
         store.replay(state.last_applied, |entries| {
             let next = state.last_applied.map_or(0, |id| id.index + 1);
             if entries.first().is_some_and(|first| first.log_id.index != next) {
@@ -91,29 +79,27 @@ impl<D: Durable> Machine<D> {
     pub fn bootstrap_stopped(store: Store, volume: D::Volume, state: D, me: &Member) -> Result<(), StorageError> {
         let node = store.identify()?.node;
         let meta = Meta { last_log_id: Some(codec::id_of(0, 0, 0)), ..Meta::default() };
-        OnDisk::new(Self::new(State::at(&meta, state), store), volume, 0).replace_cluster(ClusterId::mint(), node, me)
+        OnDisk::new(Self::new(State::at(&meta, state), store), volume).replace_cluster(ClusterId::mint(), node, me)
     }
 }
 
-/// Returns the state, and the size of its snapshot in format 1.
-fn load<D: Durable>(store: &Store, volume: &D::Volume) -> Result<(State<D>, u64), StartError> {
+fn load<D: Durable>(store: &Store, volume: &D::Volume) -> Result<State<D>, StartError> {
     if store.format() > 1 {
         let state = D::open(volume).map_err(StartError::State)?;
-        let (meta, _) = last_checkpoint(&state)?;
-        return Ok((State::at(&meta, state), 0));
+        let last = last_checkpoint(&state)?.ok_or_else(|| unreadable("the state has no checkpoint"))?;
+        return Ok(State::at(&last.meta, state));
     }
     let Some(snapshot) = store.first_snapshot()? else {
-        return Ok((State::at(&Meta::default(), D::restore(volume, None).map_err(StartError::State)?), 0));
+        return Ok(State::at(&Meta::default(), D::restore(volume, None).map_err(StartError::State)?));
     };
     let meta = codec::read_meta(snapshot.meta.unwrap_or_default()).map_err(unreadable)?;
-    let state = D::restore(volume, Some(&snapshot.state)).map_err(StartError::State)?;
-    Ok((State::at(&meta, state), snapshot.state.len() as u64))
+    Ok(State::at(&meta, D::restore(volume, Some(&snapshot.state)).map_err(StartError::State)?))
 }
 
-fn last_checkpoint<D: Durable>(state: &D) -> Result<(Meta, SnapshotData), StorageError> {
-    let (meta, parts) = state.last_checkpoint().ok_or_else(|| unreadable("the state has no checkpoint"))?;
+fn last_checkpoint<D: Durable>(state: &D) -> Result<Option<Snapshot>, StorageError> {
+    let Some((meta, parts)) = state.last_checkpoint() else { return Ok(None) };
     let meta = codec::read_meta(wire::SnapshotMeta::decode(meta).map_err(unreadable)?).map_err(unreadable)?;
-    Ok((meta, SnapshotData::Outgoing { format: state.format(), parts }))
+    Ok(Some(Snapshot { meta, snapshot: SnapshotData::Outgoing { format: D::FORMAT, parts } }))
 }
 
 fn encode(meta: &Meta) -> Bytes {
@@ -127,21 +113,24 @@ fn unwritten(error: BoxError) -> StorageError {
 
 impl<D: Durable> OnDisk<D> {
     /// Starts from the last snapshot. Blocks.
+    ///
+    /// A store of format 1 is converted at once if it has a snapshot. Otherwise it has only a log, or is blank, and its
+    /// first applied entry converts it.
     pub fn open(store: Store, volume: D::Volume, node: NodeId) -> Result<Self, StartError> {
-        let (state, snapshot_bytes) = load(&store, &volume)?;
-        if let Some(applied) = state.last_applied {
-            store.catch_up_with(applied, state.membership.voter_ids().eq([node]))?;
-        }
-        Ok(Self::new(Machine::new(state, store), volume, snapshot_bytes))
+        let state = load(&store, &volume)?;
+        let Some(applied) = state.last_applied else { return Ok(Self::new(Machine::new(state, store), volume)) };
+        store.catch_up_with(applied, state.membership.voter_ids().eq([node]))?;
+        let opened = Self::new(Machine::new(state, store), volume);
+        opened.checkpoint_if_needed()?;
+        Ok(opened)
     }
 
-    fn new(machine: Machine<D>, volume: D::Volume, snapshot_bytes: u64) -> Self {
-        let snapshot_bytes = Arc::new(snapshot_bytes.into());
-        Self { machine, volume, writing: Arc::default(), grown: Arc::default(), snapshot_bytes }
+    fn new(machine: Machine<D>, volume: D::Volume) -> Self {
+        Self { machine, volume, writing: Arc::default(), grown: Arc::default() }
     }
 
-    /// Runs `write` on a blocking thread, serialized with all other writes of checkpoints and snapshots. Once started,
-    /// it runs to completion even if the caller is cancelled.
+    /// Runs `write` on a blocking thread, serialized with all other writes of checkpoints. Once started, it runs
+    /// to completion even if the caller is cancelled.
     async fn in_turn<T: Send + 'static>(
         &self,
         write: impl FnOnce(&Self) -> Result<T, StorageError> + Send + 'static,
@@ -154,71 +143,32 @@ impl<D: Durable> OnDisk<D> {
         self.machine.compute(write).await
     }
 
-    /// Writes a checkpoint. If its format is above that of the store, raises the store's.
     fn checkpoint(&self) -> Result<(), StorageError> {
         let began = Instant::now();
-        let (format, write) = {
+        let write = {
             let mut state = self.machine.state.lock();
             let meta = encode(&state.meta());
-            (state.application.format(), state.application.begin_checkpoint(meta))
+            state.application.begin_checkpoint(meta)
         };
         let written = write().map_err(unwritten)?;
         self.machine.with(|state| state.end_checkpoint(written));
         self.machine.store.done(Work::Snapshot, began);
-        self.raise(format)
+        self.convert_store()
     }
 
-    fn raise(&self, format: u32) -> Result<(), StorageError> {
-        if format > self.machine.store.format() {
-            self.machine.store.raise_format(format)?;
-            tracing::info!(format, "the format of the store is raised");
-        }
-        Ok(())
+    /// Gives the store the format of the checkpoints, if it has an older one. The state must have a checkpoint.
+    fn convert_store(&self) -> Result<(), StorageError> {
+        if self.machine.store.format() < D::FORMAT { self.machine.store.raise_format(D::FORMAT) } else { Ok(()) }
     }
 
-    /// Whether a checkpoint must be written before more entries are applied, because a record has raised the format or
+    /// Whether a checkpoint must be written before more entries are applied, because the store is not converted yet or
     /// too many changes are unsaved.
     fn needs_checkpoint(&self) -> bool {
-        self.machine.with(|state| state.format() > self.machine.store.format() || state.unsaved() > UNSAVED_LIMIT)
+        self.machine.store.format() < D::FORMAT || self.machine.with(|state| state.unsaved()) > UNSAVED_LIMIT
     }
 
     fn checkpoint_if_needed(&self) -> Result<(), StorageError> {
         if self.needs_checkpoint() { self.checkpoint() } else { Ok(()) }
-    }
-
-    /// Encodes the state in format 1. In a later format writes a checkpoint instead.
-    fn save(&self) -> Result<Option<wire::Snapshot>, StorageError> {
-        let (meta, save) = {
-            let state = self.machine.state.lock();
-            (state.meta(), (state.application.format() == 1).then(|| state.application.save()))
-        };
-        let Some(save) = save else { return self.checkpoint().map(|()| None) };
-        Ok(Some(wire::Snapshot { meta: Some(codec::meta(&meta)), state: save().map_err(unwritten)?.into() }))
-    }
-
-    fn store_snapshot(&self, snapshot: &wire::Snapshot, received: bool) -> Result<(), StorageError> {
-        self.snapshot_bytes.store(snapshot.state.len() as u64, Ordering::Relaxed);
-        self.machine.store.write_snapshot(snapshot, received)
-    }
-
-    fn checkpoint_as_snapshot(&self) -> Result<Snapshot, StorageError> {
-        let (meta, data) = self.machine.with(|state| last_checkpoint(state))?;
-        Ok(Snapshot { meta, snapshot: data })
-    }
-
-    fn install(&self, meta: &Meta, data: SnapshotData) -> Result<(), StorageError> {
-        match data {
-            SnapshotData::Arrived(arrived) => arrived.install(meta),
-            SnapshotData::Whole(state) if self.machine.store.format() == 1 => {
-                let restored = D::restore(&self.volume, Some(&state)).map_err(unwritten)?;
-                self.store_snapshot(&wire::Snapshot { meta: Some(codec::meta(meta)), state }, true)?;
-                self.machine.replace(State::at(meta, restored));
-                Ok(())
-            }
-            SnapshotData::Whole(_) | SnapshotData::Outgoing { .. } => {
-                Err(unwritten(format!("the data is not a checkpoint of format {}", self.machine.store.format()).into()))
-            }
-        }
     }
 }
 
@@ -250,36 +200,27 @@ impl<D: Durable> Replicated for OnDisk<D> {
 
     fn build_snapshot(&self) -> BoxFuture<'_, Result<Snapshot, StorageError>> {
         Box::pin(self.in_turn(|this| {
-            let began = Instant::now();
-            let Some(snapshot) = this.save()? else { return this.checkpoint_as_snapshot() };
-            this.store_snapshot(&snapshot, false)?;
-            this.machine.store.done(Work::Snapshot, began);
-            whole(snapshot)
+            this.checkpoint()?;
+            this.machine.with(|state| last_checkpoint(state))?.ok_or_else(|| unreadable("the state has no checkpoint"))
         }))
     }
 
     fn install_snapshot(&self, meta: Meta, data: SnapshotData) -> BoxFuture<'_, Result<(), StorageError>> {
         Box::pin(async move {
+            let SnapshotData::Arrived(arrived) = data else {
+                return Err(unwritten(format!("the data is not a checkpoint of format {}", D::FORMAT).into()));
+            };
             let (store, began) = (&self.machine.store, Instant::now());
             // Finish pending appends first, so that entries that the snapshot replaces are not written after it.
             store.flush().await?;
-            self.in_turn(move |this| this.install(&meta, data)).await?;
+            self.in_turn(move |_| arrived.install(&meta)).await?;
             store.done(Work::Snapshot, began);
             Ok(())
         })
     }
 
     fn current_snapshot(&self) -> BoxFuture<'_, Result<Option<Snapshot>, StorageError>> {
-        Box::pin(async move {
-            // The format may be raised concurrently, so decide by the stored snapshot. Without metadata it is only the
-            // placeholder that a format upgrade leaves.
-            let stored = self.machine.store.snapshot().await?;
-            let current = |stored: wire::Snapshot| match stored.meta {
-                Some(_) => whole(stored),
-                None => self.checkpoint_as_snapshot(),
-            };
-            stored.map(current).transpose()
-        })
+        Box::pin(async { self.machine.with(|state| last_checkpoint(state)) })
     }
 
     fn replace_cluster(&self, cluster: ClusterId, node: NodeId, me: &Member) -> Result<(), StorageError> {
@@ -292,8 +233,8 @@ impl<D: Durable> Replicated for OnDisk<D> {
             self.checkpoint_if_needed()
         })?;
         state.lock().leave_alone(node, me);
-        let snapshot = self.save()?;
-        store.replace_cluster(cluster, Replicated::applied(self).0, snapshot.as_ref())
+        self.checkpoint()?;
+        store.replace_cluster(cluster, Replicated::applied(self).0, None)
     }
 }
 
@@ -304,17 +245,6 @@ impl<D: Durable> Checkpoints for OnDisk<D> {
 
     fn is_due(&self) -> bool {
         self.machine.with(|state| state.unsaved()) > UNSAVED_DUE && self.writing.try_lock().is_ok()
-    }
-
-    fn log_limit(&self, max: u64) -> u64 {
-        let in_format_1 = LOG_DUE_IN_FORMAT_1.max(self.snapshot_bytes.load(Ordering::Relaxed));
-        if self.machine.store.format() == 1 { in_format_1 } else { LOG_DUE.min(max) }
-    }
-
-    fn free_memory(&self) -> BoxFuture<'_, Result<(), StorageError>> {
-        Box::pin(self.in_turn(|this| {
-            if this.machine.with(|state| state.unsaved()) > UNSAVED_DUE { this.checkpoint() } else { Ok(()) }
-        }))
     }
 
     fn write(&self) -> BoxFuture<'_, Result<(), StorageError>> {
@@ -339,11 +269,8 @@ impl<D: Durable> Arriving for Receiving<D> {
     fn install(self: Box<Self>, meta: &Meta) -> Result<(), StorageError> {
         let Self { incoming, into } = *self;
         let state = incoming.finish(encode(meta)).map_err(unwritten)?;
-        let format = state.format();
-        // Replace the state before raising the format, so that a reader that sees the new format also finds the
-        // checkpoint.
         into.machine.replace(State::at(meta, state));
-        into.raise(format)?;
+        into.convert_store()?;
         meta.last_log_id.map_or(Ok(()), |last| into.machine.store.replace_until(last))
     }
 }

@@ -4,17 +4,14 @@
 //! A stream carries one request at a time, and the caller owns it until the reply arrives. A cancelled caller drops the
 //! stream, so a late reply can never reach the next caller.
 
-use std::time::Duration;
-
 use futures::FutureExt as _;
 use futures::channel::mpsc::{UnboundedSender, unbounded};
 use parking_lot::Mutex;
 use prost::Message as _;
 use proto::raft::v1::raft_client::RaftClient;
 use proto::raft::v1::{Reply, Request, request};
-use tokio::time::Instant;
 use tonic::transport::Channel;
-use tonic::{Code, Status, Streaming};
+use tonic::{Status, Streaming};
 
 use crate::MAX_MESSAGE;
 
@@ -23,15 +20,10 @@ const IDLE_STREAMS: usize = 2;
 /// Maximum size of an append on a stream, in bytes. A larger one gets a unary call, because a stream would keep the
 /// buffers of its largest message.
 const MAX_STREAMED: usize = 64 << 10;
-/// How long to use unary calls for a member that does not implement the streaming method. Streaming is then tried
-/// again, because the member may have been upgraded.
-const ASK_AGAIN: Duration = Duration::from_secs(30);
 
 pub struct Client {
     calls: RaftClient<Channel>,
     idle: Mutex<Vec<Stream>>,
-    /// When the member last answered the streaming method with `Unimplemented`.
-    refused: Mutex<Option<Instant>>,
 }
 
 struct Stream {
@@ -43,13 +35,12 @@ impl Client {
     pub fn new(channel: Channel) -> Self {
         let calls =
             RaftClient::new(channel).max_decoding_message_size(MAX_MESSAGE).max_encoding_message_size(MAX_MESSAGE);
-        Self { calls, idle: Mutex::default(), refused: Mutex::default() }
+        Self { calls, idle: Mutex::default() }
     }
 
     pub async fn send(&self, request: Request) -> Result<Reply, Status> {
-        let is_streamed = matches!(request.body, Some(request::Body::Append(_)))
-            && request.encoded_len() <= MAX_STREAMED
-            && self.refused.lock().is_none_or(|at| at.elapsed() > ASK_AGAIN);
+        let is_streamed =
+            matches!(request.body, Some(request::Body::Append(_))) && request.encoded_len() <= MAX_STREAMED;
         if !is_streamed {
             return Box::pin(self.call(request)).await;
         }
@@ -68,19 +59,12 @@ impl Client {
         idle.find_map(|mut stream| stream.replies.message().now_or_never().is_none().then_some(stream))
     }
 
-    /// Opens a stream and sends `first` along with the call, which saves a round trip. Falls back to a unary call if
-    /// the member does not implement streaming.
+    /// Opens a stream and sends `first` along with the call, which saves a round trip.
     async fn open_with(&self, first: Request) -> Result<Reply, Status> {
         let (requests, outgoing) = unbounded();
-        requests.unbounded_send(first.clone()).map_err(|_| ended())?;
-        match self.calls.clone().deliver_each(outgoing).await {
-            Ok(replies) => self.reply_on(Stream { requests, replies: replies.into_inner() }).await,
-            Err(status) if status.code() == Code::Unimplemented => {
-                *self.refused.lock() = Some(Instant::now());
-                self.call(first).await
-            }
-            Err(status) => Err(status),
-        }
+        requests.unbounded_send(first).map_err(|_| ended())?;
+        let replies = self.calls.clone().deliver_each(outgoing).await?.into_inner();
+        self.reply_on(Stream { requests, replies }).await
     }
 
     async fn reply_on(&self, mut stream: Stream) -> Result<Reply, Status> {
@@ -108,9 +92,9 @@ mod tests {
     use runtime::CancellationToken;
     use tokio::sync::Notify;
     use tokio::task::JoinSet;
-    use tonic::Response;
     use tonic::codegen::BoxStream;
     use tonic::service::Routes;
+    use tonic::{Code, Response};
 
     use super::*;
 
@@ -120,7 +104,6 @@ mod tests {
     /// Replies with the number in the request.
     #[derive(Clone, Default)]
     struct Echo {
-        lacks_streams: bool,
         calls: Arc<Mutex<Vec<&'static str>>>,
         holds: Arc<Notify>,
         release: CancellationToken,
@@ -146,8 +129,6 @@ mod tests {
 
     #[tonic::async_trait]
     impl Raft for Echo {
-        type DeliverEachStream = BoxStream<Reply>;
-
         async fn deliver(&self, request: tonic::Request<Request>) -> Result<Response<Reply>, Status> {
             self.calls.lock().push("call");
             self.clone().answer(request.into_inner()).await.map(Response::new)
@@ -160,7 +141,7 @@ mod tests {
             self.calls.lock().push("stream");
             let echo = self.clone();
             let replies = all.into_inner().and_then(move |request| echo.clone().answer(request));
-            if self.lacks_streams { Err(Status::unimplemented("")) } else { Ok(Response::new(replies.boxed())) }
+            Ok(Response::new(replies.boxed()))
         }
     }
 
@@ -173,16 +154,13 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn appends_share_a_stream_until_one_fails_and_a_released_member_gets_calls() {
-        let calls: [&[&str]; 2] = [&["stream", "stream"], &["stream", "call", "call", "call", "call"]];
-        for (lacks_streams, calls) in [false, true].into_iter().zip(calls) {
-            let echo = Echo { lacks_streams, ..Echo::default() };
-            let (client, _server) = echo.serve().await;
-            for (number, expected) in [(1, Ok(1)), (2, Ok(2)), (REFUSED, Err(Code::NotFound)), (3, Ok(3))] {
-                assert_eq!(append(&client, number).await, expected);
-            }
-            assert_eq!(*echo.calls.lock(), calls);
+    async fn appends_share_a_stream_until_one_fails() {
+        let echo = Echo::default();
+        let (client, _server) = echo.serve().await;
+        for (number, expected) in [(1, Ok(1)), (2, Ok(2)), (REFUSED, Err(Code::NotFound)), (3, Ok(3))] {
+            assert_eq!(append(&client, number).await, expected);
         }
+        assert_eq!(*echo.calls.lock(), ["stream", "stream"]);
     }
 
     #[tokio::test]

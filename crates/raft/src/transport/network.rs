@@ -16,7 +16,7 @@ use crate::log::store::Store;
 use crate::membership::local_node::LocalNode;
 use crate::transport::Transport;
 use crate::transport::codec::{self, Missing};
-use crate::types::{ClusterId, Contact, LogId, Member, NodeId, Term, Types, Vote};
+use crate::types::{ClusterId, Contact, Member, NodeId, Types};
 
 /// Timeout of a probe. Members in the same Kubernetes cluster answer within milliseconds.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -61,13 +61,6 @@ impl Peers {
             reply::Body::Done(wire::Done {}) => Ok(()),
             _ => Err(unexpected()),
         }
-    }
-
-    /// Returns the id of a member's last log entry. Members of all releases include that id in their reply to a vote
-    /// request, so this sends one for term 0, which the member is bound to refuse.
-    pub(crate) async fn last_entry_of(&self, member: &Contact) -> Result<Option<LogId>, Status> {
-        let request = VoteRequest::new(Vote::new(Term(0), self.local.id), None);
-        Ok(self.ask_vote(member, &request, PROBE_TIMEOUT).await?.last_log_id)
     }
 
     pub(super) async fn ask_vote(
@@ -204,13 +197,6 @@ async fn within(limit: Duration, reply: Reply<'_>) -> Result<reply::Body, Status
 
 pub(super) fn unexpected() -> Status {
     Status::internal("the peer sent an unexpected answer")
-}
-
-/// Returns the error for a snapshot whose `format` is newer than the member `name` can read.
-pub(crate) fn too_new(format: u32, name: &str, newest: u32) -> Status {
-    Status::failed_precondition(format!(
-        "the snapshot has format {format}, and {name} reads only up to format {newest}"
-    ))
 }
 
 pub(super) fn incomplete(error: Missing) -> Status {

@@ -22,7 +22,7 @@ use crate::snapshot::data::{Meta, Snapshot, SnapshotData};
 use crate::state_machine::durable::Parts;
 use crate::transport::batching::Batcher;
 use crate::transport::codec::{self, Appended};
-use crate::transport::network::{Peers, incomplete, too_new, unexpected};
+use crate::transport::network::{Peers, incomplete, unexpected};
 use crate::types::{Contact, LogId, Member, NodeId, Term, Types, Vote};
 
 /// The timeout of an append is one heartbeat interval, plus this time for every [`APPEND_STEP`] bytes in it.
@@ -187,12 +187,6 @@ impl Peer {
     /// Streams a checkpoint to the member, and ends it with an empty part. The parts can be read only once, so this
     /// fails if the member has lost earlier ones, and openraft must start over.
     async fn send_checkpoint(&self, vote: Vote, meta: &Meta, format: u32, mut parts: Parts) -> Result<Vote, Status> {
-        // Check the member's format first: a release that predates formats would misread the parts as format 1.
-        let state = self.peers.probe_node(self.target.node, &self.target.member).await;
-        let newest = state.ok_or_else(|| Status::unavailable("no answer from the peer"))?.newest_format.max(1);
-        if newest < format {
-            return Err(too_new(format, &self.target.member.name, newest));
-        }
         let mut offset = 0;
         loop {
             let read = self.peers.store.compute(move || (parts.next().transpose(), parts)).await;
@@ -322,7 +316,7 @@ mod tests {
     use crate::log::store::{Identity, Store};
     use crate::membership::local_node::LocalNode;
     use crate::node::options::{Discovery, Options, Shrinking};
-    use crate::snapshot::incoming_format_1::{IncomingSnapshot, Progress};
+    use crate::snapshot::incoming_whole::{IncomingSnapshot, Progress};
     use crate::transport::Transport;
 
     /// A member that gets a snapshot. It restarts before the second part, and then has only the later ones.

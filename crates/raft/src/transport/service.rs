@@ -28,10 +28,10 @@ use crate::membership::changes::MembershipChanges;
 use crate::membership::local_node::LocalNode;
 use crate::snapshot::data::Snapshot;
 use crate::snapshot::incoming_checkpoint::IncomingCheckpoint;
-use crate::snapshot::incoming_format_1::{IncomingSnapshot, Progress};
+use crate::snapshot::incoming_whole::{IncomingSnapshot, Progress};
 use crate::state_machine::{Checkpoints, Raft};
 use crate::transport::codec::{self, Appended, Missing};
-use crate::transport::network::{Peers, too_new};
+use crate::transport::network::Peers;
 use crate::types::{ClusterId, LogId, NodeId, Vote};
 use crate::{MAX_MESSAGE, VOTER_LEASE};
 
@@ -59,7 +59,7 @@ pub struct PeerService {
 
 /// What a request says about its sender.
 struct Sender {
-    /// `None` if the sender runs an earlier release, or this member has just accepted its append.
+    /// `None` if this member has just accepted the sender's append.
     history: Option<History>,
     lacks_quorum: bool,
 }
@@ -341,7 +341,11 @@ impl PeerService {
         let Progress { next, whole } = match &self.checkpoint {
             _ if format <= 1 => self.incoming.add(vote, &id, &part)?,
             Some(checkpoint) if format <= newest => checkpoint.add(vote, id, part).await?,
-            _ => return Err(too_new(format, &self.local.member.name, newest)),
+            _ => {
+                let name = &self.local.member.name;
+                let text = format!("the snapshot has format {format}, and {name} reads only up to format {newest}");
+                return Err(Status::failed_precondition(text));
+            }
         };
         let mut current = self.raft.metrics().borrow_watched().vote;
         if let Some(data) = whole {
@@ -358,7 +362,7 @@ impl PeerService {
 
     async fn join(&self, request: wire::JoinRequest) -> Result<(), Status> {
         let member = request.member.ok_or_else(|| Status::invalid_argument("request to join without member"))?;
-        self.changes.add(request.node, codec::read_member(member), request.newest_format.max(1)).await
+        self.changes.add(request.node, codec::read_member(member)).await
     }
 
     /// Handles `TimeoutNow`: starts an election because the leader `from` is transferring leadership. The request is
@@ -413,12 +417,10 @@ impl RaftPort for PeerService {
         self.answer(request.into_inner()).await.map(Response::new)
     }
 
-    type DeliverEachStream = BoxStream<wire::Reply>;
-
     async fn deliver_each(
         &self,
         requests: Request<Streaming<wire::Request>>,
-    ) -> Result<Response<Self::DeliverEachStream>, Status> {
+    ) -> Result<Response<BoxStream<wire::Reply>>, Status> {
         let service = Arc::new(self.clone());
         // End the stream on shutdown, because an open one would delay the server's graceful stop.
         let has_stopped =

@@ -7,7 +7,7 @@ use std::time::Duration;
 use raft::{LogLimits, Machine, Options};
 use testkit::disk::{Disk, Harm};
 
-use crate::journal::{Journal, RAISE, SHORT, Volume};
+use crate::journal::{FIRST, Journal, SHORT, Volume};
 use crate::support::{Net, Running, THREE, blank, leader, let_pass, options, stored, until, whole};
 
 /// Three machines. The first member leads at first.
@@ -19,11 +19,11 @@ pub struct Site {
 }
 
 impl Site {
-    pub async fn in_format_2(limits: LogLimits) -> (Self, Vec<Running<Journal>>) {
+    pub async fn started(limits: LogLimits) -> (Self, Vec<Running<Journal>>) {
         let site = Self { net: Net::default(), disks: Default::default(), volumes: Default::default(), limits };
         let members = vec![site.start(0).await, site.start(1).await, site.start(2).await];
         whole(&members, 3).await;
-        members[0].write(RAISE).await;
+        members[0].write(FIRST).await;
         agree(&members).await;
         (site, members)
     }
@@ -83,7 +83,7 @@ async fn load(leader: &Running<Journal>, seconds: u32) -> u64 {
 #[ignore = "a heavy load: run `make test-compat`"]
 async fn a_member_that_gets_a_snapshot_for_long_under_load_needs_no_second_one() {
     for has_lost_its_disk in [false, true] {
-        let (mut site, mut members) = Site::in_format_2(SHORT).await;
+        let (mut site, mut members) = Site::started(SHORT).await;
         site.leave_behind(&mut members, 200).await;
         if has_lost_its_disk {
             (site.disks[2], site.volumes[2]) = Default::default();
@@ -101,7 +101,7 @@ async fn a_member_that_gets_a_snapshot_for_long_under_load_needs_no_second_one()
 
 #[tokio::test(start_paused = true)]
 async fn a_leader_keeps_no_more_than_its_limit_for_a_member() {
-    let (site, mut members) = Site::in_format_2(LogLimits { keep: 0, max: 2000 }).await;
+    let (site, mut members) = Site::started(LogLimits { keep: 0, max: 2000 }).await;
     site.leave_behind(&mut members, 60).await;
     members.push(site.start(2).await);
     let longest = load(&members[0], 12).await;
@@ -110,7 +110,7 @@ async fn a_leader_keeps_no_more_than_its_limit_for_a_member() {
 
 #[tokio::test(start_paused = true)]
 async fn an_abandoned_snapshot_is_removed_and_sent_again_from_its_beginning() {
-    let (site, mut members) = Site::in_format_2(SHORT).await;
+    let (site, mut members) = Site::started(SHORT).await;
     site.leave_behind(&mut members, 30).await;
     members.push(site.start(2).await);
     let arriving = || site.volumes[2].arriving.load(Ordering::Relaxed);
@@ -124,24 +124,24 @@ async fn an_abandoned_snapshot_is_removed_and_sent_again_from_its_beginning() {
 
 #[tokio::test(start_paused = true)]
 async fn the_leader_counts_for_a_majority_only_when_its_disk_has_the_entry() {
-    let (site, members) = Site::in_format_2(SHORT).await;
+    let (site, members) = Site::started(SHORT).await;
     site.net.cut_off("c");
     // After a late answer the commit index gets a message of its own.
     site.net.slow_down("b");
     site.disks[0].harm(Some(Harm::Hangs));
     let mut write = members[0].begin_to_write("1");
     let_pass(Duration::from_secs(1)).await;
-    assert_eq!(site.on_disk(1), [RAISE, "1"], "the leader sends it while its disk writes");
+    assert_eq!(site.on_disk(1), [FIRST, "1"], "the leader sends it while its disk writes");
     assert!(write.try_join_next().is_none());
-    assert!(members.iter().all(|member| member.journal() == [RAISE]));
+    assert!(members.iter().all(|member| member.journal() == [FIRST]));
     site.disks[0].harm(None);
-    until("it is applied", || members[1].journal() == [RAISE, "1"]).await;
+    until("it is applied", || members[1].journal() == [FIRST, "1"]).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_leader_that_loses_a_sent_entry_with_the_power_writes_no_other_under_its_id() {
     for chance in 0..3 {
-        let (site, mut members) = Site::in_format_2(SHORT).await;
+        let (site, mut members) = Site::started(SHORT).await;
         members[0].write("acknowledged").await;
         site.net.cut_off("c");
         site.net.slow_down("b");
@@ -153,7 +153,7 @@ async fn a_leader_that_loses_a_sent_entry_with_the_power_writes_no_other_under_i
         site.disks[0].lose_power(|_| chance);
         members.remove(0).kill().await;
         site.disks[0].harm(None);
-        assert_eq!(site.on_disk(0), [RAISE, "acknowledged", "being synced"]);
+        assert_eq!(site.on_disk(0), [FIRST, "acknowledged", "being synced"]);
 
         members.insert(0, site.start(0).await);
         // Succeeds only if the member leads without an election.
@@ -181,7 +181,7 @@ async fn the_only_voter_leads_at_once_after_a_start() {
 
 #[tokio::test(start_paused = true)]
 async fn a_write_needs_a_message_only_for_the_follower_that_makes_the_majority() {
-    let (site, members) = Site::in_format_2(SHORT).await;
+    let (site, members) = Site::started(SHORT).await;
     let before = site.net.appends();
     for _ in 0..20 {
         members[0].write("1").await;
@@ -196,7 +196,7 @@ async fn a_write_needs_a_message_only_for_the_follower_that_makes_the_majority()
 #[tokio::test(start_paused = true)]
 async fn a_write_waits_at_most_10_ms_if_either_follower_falls_silent() {
     for silent in ["b", "c"] {
-        let (site, members) = Site::in_format_2(SHORT).await;
+        let (site, members) = Site::started(SHORT).await;
         let_pass(Duration::from_secs(1)).await;
         members[0].write("after this one, a follower rests").await;
         let_pass(Duration::from_millis(1)).await;

@@ -11,8 +11,8 @@ use runtime::BoxError;
 
 use crate::support::{Net, Running, until};
 
-/// The record that raises the format.
-pub const RAISE: &str = "format 2";
+/// The record with which the clusters of these tests begin.
+pub const FIRST: &str = "0";
 /// Keeps no entry that no member needs.
 pub const SHORT: LogLimits = LogLimits { keep: 0, max: u64::MAX };
 
@@ -39,17 +39,17 @@ impl Volume {
     }
 }
 
-/// All records that were applied, in a release that reads formats up to `NEWEST`.
-pub struct Journal<const NEWEST: u32 = 2> {
+/// All records that were applied.
+pub struct Journal {
     volume: Arc<Volume>,
     pub records: Vec<String>,
     last: Option<Checkpoint>,
 }
 
-impl<const NEWEST: u32> Durable for Journal<NEWEST> {
+impl Durable for Journal {
     type Volume = Arc<Volume>;
     type Checkpoint = Checkpoint;
-    const NEWEST_FORMAT: u32 = NEWEST;
+    const FORMAT: u32 = 2;
 
     fn open(volume: &Arc<Volume>) -> Result<Self, BoxError> {
         let last = volume.checkpoint.lock().clone().ok_or("no checkpoint")?;
@@ -64,10 +64,6 @@ impl<const NEWEST: u32> Durable for Journal<NEWEST> {
     fn receive(volume: &Arc<Volume>) -> Result<Box<dyn Incoming<Self>>, BoxError> {
         volume.arriving.fetch_add(1, Ordering::Relaxed);
         Ok(Box::new(Arriving { volume: volume.clone(), records: Vec::new() }))
-    }
-
-    fn format(&self) -> u32 {
-        if self.records.iter().any(|record| record == RAISE) { 2 } else { 1 }
     }
 
     fn prefetch(&self, _records: &[Bytes]) -> Option<Task<()>> {
@@ -87,12 +83,6 @@ impl<const NEWEST: u32> Durable for Journal<NEWEST> {
 
     fn unsaved(&self) -> usize {
         self.records[self.last.as_ref().map_or(0, |last| last.records.len())..].iter().map(String::len).sum()
-    }
-
-    fn save(&self) -> Task<Vec<u8>> {
-        assert_eq!(self.format(), 1);
-        let saved = self.records.join("\n").into_bytes();
-        Box::new(move || Ok(saved))
     }
 
     fn begin_checkpoint(&mut self, meta: Bytes) -> Task<Checkpoint> {
@@ -122,13 +112,13 @@ struct Arriving {
     records: Vec<String>,
 }
 
-impl<const NEWEST: u32> Incoming<Journal<NEWEST>> for Arriving {
+impl Incoming<Journal> for Arriving {
     fn add(&mut self, part: Bytes) -> Result<(), BoxError> {
         self.records.push(String::from_utf8(part.to_vec())?);
         Ok(())
     }
 
-    fn finish(self: Box<Self>, meta: Bytes) -> Result<Journal<NEWEST>, BoxError> {
+    fn finish(self: Box<Self>, meta: Bytes) -> Result<Journal, BoxError> {
         *self.volume.checkpoint.lock() = Some(Checkpoint { meta, records: self.records.clone() });
         Journal::open(&self.volume)
     }
@@ -140,7 +130,7 @@ impl Drop for Arriving {
     }
 }
 
-impl<const NEWEST: u32> Running<Journal<NEWEST>> {
+impl Running<Journal> {
     pub async fn start_durable(
         net: &Net,
         options: Options,

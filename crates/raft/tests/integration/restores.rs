@@ -7,7 +7,7 @@ use raft::{Options, Shrinking};
 use testkit::disk::Disk;
 
 use crate::durable::{Site, agree};
-use crate::journal::{Journal, RAISE, SHORT, Volume};
+use crate::journal::{FIRST, Journal, SHORT, Volume};
 use crate::support::{Net, Running, THREE, kill_all, leader, let_pass, options, stored, until, whole};
 
 const REPLACED: &str = "replaced: the leader lacks the acknowledged entries";
@@ -33,7 +33,7 @@ async fn write(members: &[Running<Journal>], text: &str, count: usize) {
 #[tokio::test(start_paused = true)]
 async fn a_member_whose_disk_was_restored_from_an_older_copy_stops() {
     for is_idle in [true, false] {
-        let (mut site, mut members) = Site::in_format_2(SHORT).await;
+        let (mut site, mut members) = Site::started(SHORT).await;
         let copy = (site.disks[2].copy(), site.volumes[2].copy());
         members[0].write("1").await;
         agree(&members).await;
@@ -50,7 +50,7 @@ async fn a_member_whose_disk_was_restored_from_an_older_copy_stops() {
 
 #[tokio::test(start_paused = true)]
 async fn a_member_keeps_the_committed_entries_that_its_new_leader_lacks() {
-    let (mut site, members) = Site::in_format_2(SHORT).await;
+    let (mut site, members) = Site::started(SHORT).await;
     let copy = (site.disks[1].copy(), site.volumes[1].copy());
     site.net.cut_off("c");
     for record in ["1", "2", "3"] {
@@ -65,7 +65,7 @@ async fn a_member_keeps_the_committed_entries_that_its_new_leader_lacks() {
     leader(&members).await.write("other").await;
     let reason = site.final_fault(0).await;
     assert!(reason.starts_with("replaced: the leader lacks the acknowledged entries"), "{reason}");
-    assert_eq!(site.on_disk(0), [RAISE, "1", "2", "3"]);
+    assert_eq!(site.on_disk(0), [FIRST, "1", "2", "3"]);
 }
 
 /// Members `a` and `b` are restored twice from the same snapshots. That of `a` is the later one, so `a` wins the first
@@ -74,7 +74,7 @@ async fn a_member_keeps_the_committed_entries_that_its_new_leader_lacks() {
 async fn a_member_with_other_entries_stops_although_the_same_member_has_led_in_both_histories() {
     // With few records the leader sends entries, and with many a snapshot.
     for (lost, kept) in [(3, 3), (3, 6), (6, 3), (3, 40)].repeat(2) {
-        let (mut site, members) = Site::in_format_2(SHORT).await;
+        let (mut site, members) = Site::started(SHORT).await;
         let earlier = site.snapshot(1);
         write(&members, "before", 1).await;
         let later = site.snapshot(0);
@@ -109,7 +109,7 @@ async fn a_member_with_other_entries_stops_although_the_same_member_has_led_in_b
 #[tokio::test(start_paused = true)]
 async fn a_member_with_the_old_history_is_never_elected_and_as_an_old_leader_stops_nobody() {
     for has_kept_running in [false, true].repeat(3) {
-        let (mut site, members) = Site::in_format_2(SHORT).await;
+        let (mut site, members) = Site::started(SHORT).await;
         let snapshots = [0, 1, 2].map(|at| site.snapshot(at));
         kill_all(members).await;
         let mut members = vec![site.start(0).await, site.start(1).await, site.start(2).await];
@@ -140,14 +140,14 @@ async fn a_member_with_the_old_history_is_never_elected_and_as_an_old_leader_sto
         members.push(site.start(absent).await);
         assert!(left.ended().await.starts_with(REPLACED));
         write(&members, "later", 1).await;
-        assert_eq!(members[0].journal(), [RAISE, "kept", "kept", "kept", "later"]);
+        assert_eq!(members[0].journal(), [FIRST, "kept", "kept", "kept", "later"]);
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn members_that_start_together_go_on_from_the_latest_snapshot() {
     for latest in [0, 1, 2].repeat(2) {
-        let (mut site, members) = Site::in_format_2(SHORT).await;
+        let (mut site, members) = Site::started(SHORT).await;
         let mut snapshots = Vec::new();
         for at in [(latest + 1) % 3, (latest + 2) % 3, latest] {
             write(&members, "1", 3).await;
@@ -169,7 +169,7 @@ async fn restored_after_growth() -> Site {
     let store = stored(&site.disks[0]);
     let alone = Running::start_durable(&site.net, options("a", &["a"]), store, &site.volumes[0], SHORT).await;
     let members = vec![alone.expect("it starts")];
-    write(&members, RAISE, 1).await;
+    write(&members, FIRST, 1).await;
     let snapshot = site.snapshot(0);
     kill_all(members).await;
 
@@ -197,7 +197,7 @@ async fn the_former_only_voter_does_not_elect_itself_if_another_answers_soon_wit
         let_pass(Duration::from_secs(delay)).await;
         let members = [first, site.start(1).await];
         write(&members, "last", 1).await;
-        assert_eq!(members[0].journal(), [RAISE, "later", "later", "later", "last"]);
+        assert_eq!(members[0].journal(), [FIRST, "later", "later", "later", "last"]);
     }
 }
 
@@ -212,8 +212,19 @@ async fn absent_members_do_not_block_the_former_only_voter_and_may_give_their_st
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_member_with_the_volume_of_a_cluster_that_was_wiped_may_give_its_store_up() {
+    let (former, members) = Site::started(SHORT).await;
+    kill_all(members).await;
+    let (mut site, mut members) = Site::started(SHORT).await;
+    members.remove(2).kill().await;
+    site.restore(2, &former.snapshot(2));
+    write(&members, "new", 1).await;
+    site.start(2).await.node.retire().await.expect("the leader removes it");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_checkpoint_of_another_history_does_not_start_with_this_log() {
-    let (mut site, members) = Site::in_format_2(raft::LogLimits { keep: u64::MAX, ..SHORT }).await;
+    let (mut site, members) = Site::started(raft::LogLimits { keep: u64::MAX, ..SHORT }).await;
     kill_all(members).await;
     let (snapshots, mut volumes) = ([0, 1].map(|at| site.snapshot(at)), Vec::new());
     for count in [1, 3] {

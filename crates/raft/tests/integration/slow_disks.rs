@@ -16,7 +16,7 @@ use crate::support::{Running, let_pass, until};
 async fn writes_go_on_under_the_same_leader_while_disks_are_slow() {
     let sync = Duration::from_millis(1400);
     for (slow, max) in [(0..1, sync / 10), (1..2, sync / 10), (0..3, 3 * sync)] {
-        let (site, members) = Site::in_format_2(SHORT).await;
+        let (site, members) = Site::started(SHORT).await;
         let mut leadership = members[0].node.leadership();
         leadership.mark_unchanged();
         site.disks[slow.clone()].iter().for_each(|disk| disk.harm(Some(Harm::Slow(sync))));
@@ -33,7 +33,7 @@ async fn writes_go_on_under_the_same_leader_while_disks_are_slow() {
 async fn a_leader_is_elected_although_syncs_take_seconds() {
     let cases = [600, 3000].into_iter().flat_map(|millis| [(millis, 1..2), (millis, 2..3), (millis, 1..3)]);
     for ((millis, slow), has_campaigns) in cases.flat_map(|case| [(case.clone(), false), (case, true)]) {
-        let (site, mut members) = Site::in_format_2(SHORT).await;
+        let (site, mut members) = Site::started(SHORT).await;
         let (sync, mut campaigns) = (Duration::from_millis(millis), JoinSet::new());
         for member in members.iter().filter(|_| has_campaigns) {
             campaigns.spawn(CampaignTask::new(member.node.clone()).run(CancellationToken::new()));
@@ -53,7 +53,7 @@ async fn a_leader_is_elected_although_syncs_take_seconds() {
 
 #[tokio::test(start_paused = true)]
 async fn a_slow_follower_keeps_up_with_many_writes_and_its_lag_is_shown() {
-    let (site, mut members) = Site::in_format_2(raft::LogLimits { keep: u64::MAX, ..SHORT }).await;
+    let (site, mut members) = Site::started(raft::LogLimits { keep: u64::MAX, ..SHORT }).await;
     let sync = Duration::from_secs(2);
     site.disks[2].harm(Some(Harm::Slow(sync)));
     for _ in 0..1500 {
@@ -71,7 +71,7 @@ async fn a_slow_follower_keeps_up_with_many_writes_and_its_lag_is_shown() {
 
 #[tokio::test(start_paused = true)]
 async fn a_member_whose_disk_hangs_stops_after_30_s_however_much_else_happens() {
-    let (site, mut members) = Site::in_format_2(SHORT).await;
+    let (site, mut members) = Site::started(SHORT).await;
     site.disks.iter().for_each(|disk| disk.harm(Some(Harm::Hangs)));
     let (began, node, mut leader) = (Instant::now(), members[0].node.clone(), members.remove(0));
     let keep_proposing = async {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use raft::Store;
 use tempfile::TempDir;
 
-use crate::journal::{Journal, RAISE, SHORT, Volume, reopened};
+use crate::journal::{FIRST, Journal, SHORT, Volume, reopened};
 use crate::support::{Net, Running, THREE, kill_all, leader, options, until, whole};
 
 /// Three machines with real files.
@@ -24,7 +24,7 @@ impl Site {
         let site = Self { net: Net::default(), folder, volumes: Default::default() };
         let members = vec![site.start(0).await, site.start(1).await, site.start(2).await];
         whole(&members, 3).await;
-        members[0].write(RAISE).await;
+        members[0].write(FIRST).await;
         // The log of a member begins when the raise is applied there, and before the next record is.
         for (count, record) in [(2, "first"), (3, "old")] {
             members[0].write(record).await;
@@ -68,7 +68,7 @@ async fn stopped_with_one_copy() -> (Site, u64) {
 async fn all_get_the_committed_record(members: &[Running<Journal>]) {
     whole(members, 3).await;
     leader(members).await.write("new").await;
-    let expected = [RAISE, "first", "old", "committed", "new"];
+    let expected = [FIRST, "first", "old", "committed", "new"];
     until("all have all records", || members.iter().all(|member| member.journal() == expected)).await;
 }
 
@@ -101,7 +101,7 @@ async fn members_whose_logs_are_all_torn_elect_a_leader_and_later_need_only_a_ma
     }
     let members = vec![site.start(0).await, site.start(1).await, site.start(2).await];
     leader(&members).await.write("new").await;
-    until("all have it", || members.iter().all(|member| member.journal() == [RAISE, "first", "old", "new"])).await;
+    until("all have it", || members.iter().all(|member| member.journal() == [FIRST, "first", "old", "new"])).await;
 
     kill_all(members).await;
     leader(&[site.start(0).await, site.start(1).await]).await.write("without the third").await;
@@ -136,27 +136,23 @@ async fn a_member_that_knows_what_it_had_synced_abstains_only_if_its_log_lacks_s
     }
 }
 
-/// In format 1 the entries are in redb, which takes a flipped bit in its last commit for a power cut.
+/// A store of format 1 has its entries in redb, which takes a flipped bit in its last commit for a power cut.
 #[tokio::test]
 async fn a_commit_that_redb_drops_is_a_possible_loss() {
     let folder = tempfile::tempdir().expect("a folder");
-    let start = async |name: &str| {
-        let store = Store::open(Some(&folder.path().join(name))).expect("it opens");
-        let started =
-            Running::<Journal>::start_durable(&Net::default(), options("a", &["a"]), store, &Arc::default(), SHORT)
-                .await;
-        let member = started.expect("it starts");
-        until("it leads", || member.leads() && !member.node.status().abstains).await;
-        member
-    };
-    let running = start("running").await;
+    let open = |name: &str| Store::open(Some(&folder.path().join(name))).expect("it opens");
+    let running = Running::start(&Net::default(), options("a", &["a"]), &open("running")).await;
+    until("it leads", || running.leads()).await;
     running.write("the last record").await;
     for flip in [0, 1] {
         let mut killed = fs::read(folder.path().join("running")).expect("a file");
         let at = (0..killed.len()).find(|at| killed[*at..].starts_with(b"the last record")).expect("it is stored");
         killed[at] ^= flip;
         fs::write(folder.path().join(flip.to_string()), killed).expect("a file");
-        let member = start(&flip.to_string()).await;
+        let (net, store) = (Net::default(), open(&flip.to_string()));
+        let started = Running::start_durable(&net, options("a", &["a"]), store, &Arc::default(), SHORT).await;
+        let member = started.expect("it starts");
+        until("it leads", || member.leads() && !member.node.status().abstains).await;
         assert_eq!([member.journal().is_empty(), member.node.possible_loss() > 0], [flip == 1; 2]);
     }
 }

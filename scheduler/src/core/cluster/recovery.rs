@@ -126,16 +126,8 @@ impl Situation<'_> {
                 me.name
             ));
         }
-        if let Some(unread) = self.reports.iter().find(|it| it.role == Role::Closed && it.holdings.is_none()) {
+        if let Some(unread) = self.reports.iter().find(|it| it.role != Role::Silent && it.holdings.is_none()) {
             return Step::Wait(format!("{} is still reading its store", unread.name));
-        }
-        if let Some(Report { name, .. }) =
-            self.reports.iter().find(|it| it.role != Role::Silent && it.holdings.is_none())
-        {
-            return Step::Refuse(format!(
-                "no replica leads, and {name} runs an earlier release, so its store cannot be compared: upgrade it, \
-                 or abandon its jobs with `--new-cluster --accept-loss`"
-            ));
         }
         let has_silent = self.reports.iter().any(|it| it.role == Role::Silent);
         let best = best_store(self.reports);

@@ -15,8 +15,7 @@ const OVERHEAD: usize = 224;
 /// saves.
 const KEPT_CONTENT: usize = 256;
 
-/// Content above this many bytes is replicated and stored in parts, so that a large job does not delay the others. That
-/// needs store format 2.
+/// Content above this many bytes is replicated and stored in parts, so that a large job does not delay the others.
 pub const MAX_INLINE: usize = 256 << 10;
 /// Size in bytes of each part of an upload but the last. The layout of the stored rows depends on this value.
 pub const PART: usize = 512 << 10;

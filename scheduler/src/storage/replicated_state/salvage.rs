@@ -11,7 +11,7 @@ use proto::jobs::v1::Header;
 use raft::{Remains, Salvaged};
 use runtime::BoxError;
 
-use super::{FORMAT_2, ReplicatedState, free_memory};
+use super::{ReplicatedState, free_memory};
 use crate::core::state::{encoding, layout};
 use crate::core::{
     Bytes, DiskError, Existing, Job, JobRecord, Jobs, PART, RowTable, Rows, Spec, Trigger, UploadId, Version,
@@ -63,7 +63,7 @@ impl ReplicatedState {
         }
         let report = salvage.report();
         salvage.jobs.check()?;
-        Ok((Self { jobs: salvage.jobs, is_complete: true, format: FORMAT_2, ..Self::default() }, report))
+        Ok((Self { jobs: salvage.jobs, is_complete: true, ..Self::default() }, report))
     }
 }
 

@@ -133,7 +133,7 @@ fn after_a_negative_interval_of_any_length_a_job_is_retried_at_once() {
     }
 }
 
-/// This also slows down a reminder that another app has stored with an earlier release, or that was imported.
+/// This also slows down a reminder that was imported.
 #[test]
 fn after_a_hundred_retries_the_next_ones_are_at_least_50_ms_apart() {
     for interval in [0, -1] {

@@ -4,9 +4,11 @@ use std::fs;
 use std::sync::{Arc, LazyLock};
 
 use proptest::prelude::*;
+use prost::Message as _;
 use raft::{Durable as _, Faults, Remains};
 use scheduler::backup::file;
 use scheduler::core::Rows;
+use scheduler::storage::codec;
 use scheduler::storage::replicated_state::ReplicatedState;
 use scheduler::storage::volume::{Folder, Volume};
 use tempfile::TempDir;
@@ -45,7 +47,10 @@ proptest! {
 
     #[test]
     fn a_changed_snapshot_of_format_1_is_refused_or_can_be_used(mutation in any::<Mutation>()) {
-        let saved = WRITTEN.1.lock().save()().expect("memory");
+        let jobs = WRITTEN.1.lock().jobs().view();
+        let encoded = jobs.all().flat_map(|job| codec::write_job(&job).encode_length_delimited_to_vec());
+        // An empty header comes first, and the end of the takeover last.
+        let saved: Vec<u8> = [0].into_iter().chain(encoded).chain([1]).collect();
         if let Ok(state) = ReplicatedState::from_snapshot(Rows::default(), &mutation.of(&saved)) {
             prop_assert!(state.jobs().all().count() as u64 <= JOBS && state.jobs().check().is_ok());
         }

@@ -46,7 +46,7 @@ pub(in crate::core) struct Absences {
 /// An absent sidecar at the end of its stream.
 #[derive(Clone, Debug)]
 struct LastSeen {
-    /// Its actor types, up to [`MAX_TYPES`].
+    /// The sidecar's actor types, up to [`MAX_TYPES`].
     types: Vec<Arc<str>>,
     is_leased: bool,
 }

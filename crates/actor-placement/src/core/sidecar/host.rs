@@ -116,8 +116,7 @@ pub struct Entry {
     pub port: i64,
     /// API level that the sidecar reported. It is not sent to sidecars, but `/placement/state` shows it.
     pub api_level: u32,
-    /// Whether the host has a lease, as in [`Host::leased`]. A new leader holds such a host longer. Earlier releases of
-    /// placement ignore this field.
+    /// Whether the host has a lease, as in [`Host::leased`]. A new leader holds such a host longer.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub leased: bool,
     /// Actor types, sorted and without duplicates; never empty.

@@ -251,7 +251,7 @@ mod tests {
         }
     }
 
-    /// A replica of an earlier release must read them, and this one those of earlier releases.
+    /// They are in stored logs, and replicas of two releases exchange them during an upgrade.
     #[test]
     fn records_of_the_ring_keep_their_encoding() {
         let record =

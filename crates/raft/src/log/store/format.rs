@@ -19,7 +19,7 @@ use crate::core::StoreHealth;
 use crate::log::faults::Faults;
 use crate::types::StorageError;
 
-/// The first format with a write-ahead log.
+/// The format with a write-ahead log.
 const WITH_WAL: u32 = 2;
 
 impl Store {
@@ -36,11 +36,9 @@ impl Store {
         Ok(())
     }
 
-    /// Opens the write-ahead log, unless the format is above `newest`.
-    pub(super) fn open_wal(&self, newest: u32) -> Result<(), OpenError> {
-        let is_open = self.wal().is_some() || self.shared.stopped_wal.get().is_some();
-        let is_due = (WITH_WAL..=newest).contains(&self.format()) && !is_open;
-        let Some(folder) = self.shared.folder.as_ref().filter(|_| is_due) else { return Ok(()) };
+    /// Opens the write-ahead log, if the store has the format with one.
+    pub(super) fn open_wal(&self) -> Result<(), OpenError> {
+        let Some(folder) = self.shared.folder.as_ref().filter(|_| self.format() == WITH_WAL) else { return Ok(()) };
         let path = folder.display().to_string();
         let fail = |source: redb::Error| match source {
             redb::Error::Io(error) if Faults::kind_of(&error) == Some(StoreHealth::Damaged) => {
@@ -90,22 +88,15 @@ impl Store {
     /// format upgrade.
     pub(super) fn open_wal_without_file(&self) -> Result<(), OpenError> {
         self.shared.format.store(WITH_WAL, Ordering::Release);
-        self.open_known_wal()
+        self.open_wal()
     }
 
-    /// Like [`Store::open_wal`], but only for format 2. A later format is opened once the service has said that it
-    /// supports it.
-    pub(super) fn open_known_wal(&self) -> Result<(), OpenError> {
-        self.open_wal(WITH_WAL)
-    }
-
-    /// Fails if the store's format is above `newest`, the newest that the caller can read. Otherwise opens the
-    /// write-ahead log, if the format has one.
+    /// Fails if the store's format is above `newest`, the newest that the caller can read.
     pub fn admit(&self, newest: u32) -> Result<(), OpenError> {
         if self.format() > newest {
             return Err(OpenError::Format { found: self.format(), supported: newest });
         }
-        self.open_wal(newest)
+        Ok(())
     }
 
     /// Upgrades the store to `format`: creates the write-ahead log, and discards the snapshot in redb. The state
@@ -114,13 +105,12 @@ impl Store {
         let raise = || -> Io<()> {
             let folder = self.shared.folder.as_deref().filter(|_| self.wal().is_none());
             let wal = folder.map(Wal::create).transpose()?;
-            // Releases that predate formats refuse to start on a snapshot without metadata, before they change
-            // anything.
-            let unreadable = wire::Snapshot { meta: None, state: format!("format {format}").into() };
+            // Release d72941c6 serves its checkpoint only if it finds a snapshot without metadata here.
+            let placeholder = wire::Snapshot { meta: None, state: format!("format {format}").into() };
             self.write(Durability::Immediate, |write| {
                 let mut meta = write.open_table(META)?;
                 meta.insert(FORMAT, format.to_be_bytes().as_slice())?;
-                meta.insert(SNAPSHOT, unreadable.encode_to_vec().as_slice())?;
+                meta.insert(SNAPSHOT, placeholder.encode_to_vec().as_slice())?;
                 Ok(())
             })?;
             if let Some(wal) = wal {

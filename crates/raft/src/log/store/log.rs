@@ -53,7 +53,12 @@ impl Store {
     /// The term and the index of the last entry. Of a cluster's members, the one with the highest has all that is
     /// committed. Blocks.
     pub fn position(&self) -> Result<(u64, u64), StorageError> {
-        let last = self.log_state().map_err(|error| self.failed(error))?.last_log_id;
+        // Only a replay reads the write-ahead log of a stopped member.
+        let mut last = self.log_state().map_err(|error| self.failed(error))?.last_log_id;
+        self.replay(last, |entries| {
+            last = entries.last().map(|entry| entry.log_id);
+            Ok(())
+        })?;
         Ok(last.map_or((0, 0), |id| (id.leader_id.term.0, id.index)))
     }
 

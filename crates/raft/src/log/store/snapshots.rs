@@ -1,4 +1,4 @@
-//! Reads and replaces the snapshot that a store of format 1 keeps in redb.
+//! Reads and replaces the snapshot of an in-memory state, which the store keeps in redb.
 
 use prost::Message as _;
 use proto::raft::v1 as wire;
@@ -26,11 +26,6 @@ impl Store {
     pub(crate) async fn save_snapshot(&self, snapshot: wire::Snapshot, received: bool) -> Result<(), StorageError> {
         let save = move |store: &Self| store.put_snapshot(&snapshot, received);
         self.run(save).await.map_err(|e| self.failed(e))
-    }
-
-    /// Like [`Store::save_snapshot`], on a thread that may block.
-    pub(crate) fn write_snapshot(&self, snapshot: &wire::Snapshot, received: bool) -> Result<(), StorageError> {
-        self.put_snapshot(snapshot, received).map_err(|e| self.failed(e))
     }
 
     fn put_snapshot(&self, snapshot: &wire::Snapshot, received: bool) -> Io<()> {

@@ -54,10 +54,7 @@ impl Store {
         let condemn = move |store: &Self| {
             let fault = Fault { health, what };
             let stored = store.write(Immediate, |write| {
-                let mut meta = write.open_table(META)?;
-                meta.insert(VERDICT, fault.to_string().as_bytes())?;
-                // Earlier releases do not read the verdict, but they do read the torn mark.
-                meta.insert(TORN, [].as_slice())?;
+                write.open_table(META)?.insert(VERDICT, fault.to_string().as_bytes())?;
                 Ok(())
             });
             store.faults.found(fault);

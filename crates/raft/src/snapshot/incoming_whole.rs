@@ -1,5 +1,4 @@
-//! Reassembles a snapshot from the parts that the leader sends. This is for storage format 1, in which a snapshot is
-//! the whole state in one buffer in memory.
+//! Reassembles the snapshot of an in-memory state, which is one buffer, from the parts that the leader sends.
 
 use std::sync::Arc;
 use std::time::Duration;
