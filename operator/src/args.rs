@@ -72,9 +72,6 @@ pub struct Args {
     /// Evict pods that lack the current root this long before the old root expires, such as 1080h; `0` turns that off.
     #[arg(long, value_name = "DURATION", default_value = "0", value_parser = not_negative)]
     pub evict_before_root_ends: Duration,
-    /// Serve `/sidecars` on the health port: a list of all connected sidecars, with app ids and addresses.
-    #[arg(long)]
-    pub enable_sidecar_page: bool,
     /// TCP port on 127.0.0.1 of `/sidecars.json`, which tells `kubectl dapr` what each sidecar was sent.
     #[arg(long, value_name = "PORT", default_value_t = 8081)]
     pub state_port: u16,

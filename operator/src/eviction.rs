@@ -12,14 +12,15 @@ use informer::is_missing;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::ResourceExt as _;
+use literals::pod::{controller_of, is_ready};
 use rules::hazard::{Hazard, Purpose, opts_out};
 use runtime::events::{Events, Report, Severity};
 use tokio::sync::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 use self::cluster::{ApiError, Cluster, IsDue, if_allowed};
-use crate::core::eviction::controller::{controller_of, is_job};
-use crate::core::eviction::{Eviction, History, Replicas, is_ready};
+use crate::core::eviction::controller::is_job;
+use crate::core::eviction::{Eviction, History, Replicas};
 use crate::dynamic_resource::reference_to_owner;
 
 /// A pod that is to be evicted.

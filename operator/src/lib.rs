@@ -41,7 +41,6 @@ pub mod reconcile;
 pub mod report;
 pub mod resource_store;
 pub mod secrets;
-pub mod sidecar_page;
 pub mod sidecar_state;
 pub mod status;
 pub mod stranded_sidecars;
@@ -58,7 +57,7 @@ use anyhow::Context as _;
 use axum::Router;
 use grpc_server::Admission;
 use identity::server::Incoming;
-use identity::workload::{AnchorSource, SentryAccess, WorkloadOptions};
+use identity::workload::{SentryAccess, WorkloadOptions};
 use identity::{Alpn, ControlPlaneService, SpiffeId, Workload};
 use kube::Client;
 use runtime::events::Events;
@@ -84,7 +83,6 @@ use crate::reconcile::while_leading;
 use crate::resource_store::ResourceStore;
 use crate::resource_store::sizes::Sizes;
 use crate::secrets::Secrets;
-use crate::sidecar_page::ImageTags;
 use crate::stranded_sidecars::StrandedSidecars;
 use crate::system_configuration::SystemConfiguration;
 use crate::watches::Watches;
@@ -175,13 +173,7 @@ impl Operator {
         let (health, registry) = (self.health.clone(), Arc::new(registry));
         let args = &self.config.args;
         let listener = admin::listen(&args.health.healthz_listen_address, args.health.healthz_port).await?;
-        let pages = if args.enable_sidecar_page {
-            let tags = ImageTags::new(self.client.clone(), self.config.scopes());
-            sidecar_page::router(Arc::clone(&self.store), tags)
-        } else {
-            Router::new()
-        };
-        self.tasks.spawn("operator.health", |stop| admin::serve_health(listener, health, pages, stop));
+        self.tasks.spawn("operator.health", |stop| admin::serve_health(listener, health, Router::new(), stop));
         if args.metrics.enable_metrics {
             let listener = admin::listen(&args.metrics.metrics_listen_address, args.metrics.metrics_port).await?;
             self.tasks.spawn("operator.metrics", |stop| admin::serve_metrics(listener, registry, stop));
@@ -253,7 +245,7 @@ impl Operator {
         let config = &self.config;
         let sentry = SentryAccess {
             address: system.sentry_address,
-            trust_anchors: AnchorSource::File(config.args.trust_anchors_file.clone()),
+            trust_anchors: config.args.trust_anchors_file.clone(),
             token: config.token.clone(),
         };
         let mut options = WorkloadOptions::control_plane(

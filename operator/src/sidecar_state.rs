@@ -46,6 +46,8 @@ struct Row {
     streams: Vec<&'static str>,
     /// Number of events that are queued for the sidecar.
     waiting: usize,
+    /// Number of resources whose current version the sidecar lacks.
+    behind: usize,
     /// The sidecar's receipts. They are included only if the query selects an app.
     #[serde(flatten)]
     receipts: Option<Receipts>,
@@ -110,6 +112,7 @@ fn answer(store: &ResourceStore, selection: &Selection) -> Answer {
                 configuration: sidecar.configuration().map(ToOwned::to_owned),
                 streams: streams.map(ApiKind::name).collect(),
                 waiting: queues.waiting(sidecar),
+                behind: ApiKind::ALL.into_iter().map(|kind| index.lag(kind, id)).sum(),
                 receipts,
             });
         }

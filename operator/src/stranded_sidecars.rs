@@ -73,7 +73,7 @@ pub struct Placement {
 
 impl Placement {
     /// Asks all replicas of placement for the absent sidecars, and returns the leader's answer. Returns `None` if no
-    /// replica answers. Upstream's placement and earlier releases of this one never do.
+    /// replica answers. Upstream's placement never does.
     pub async fn ask(self, request: ListAbsences) -> Option<AbsenceList> {
         let replicas = timeout(CALL_TIMEOUT, lookup_host(&self.address)).await.ok()?.ok()?;
         let answers =

@@ -18,14 +18,13 @@ use axum::body::Body;
 use axum::extract::{ConnectInfo, State};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::{any, post};
-use client_limits::KeyedSemaphores;
+use client_limits::{Bounds, FairSemaphore};
 use http::{StatusCode, header};
 use runtime::admin::limit_socket_buffers;
 use runtime::log_limiter::LogLimiter;
 use runtime::{BoxError, CancellationToken};
 use rustls::ServerConfig;
 use tokio::net::TcpListener;
-use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
 use webhook_server::{BodyError, Limits, Server, not_found, read_body, text};
 
@@ -79,12 +78,10 @@ async fn convert(
     if body.len() <= CONVERTED_IN_PLACE {
         return Ok(conversions.convert(&body, address));
     }
-    let own = conversions.of_address.of(address);
-    let _first_of_address = own.acquire().await;
-    // The lock's guard moves into the blocking task, because the conversion keeps running if the client disconnects.
-    let one_at_a_time = Arc::clone(&conversions.one_at_a_time).lock_owned().await;
+    let permit = conversions.large.acquire(address).await;
     let converted = spawn_blocking(move || {
-        let _guard = one_at_a_time;
+        // The conversion keeps running if the client disconnects.
+        let _permit = permit;
         conversions.convert(&body, address)
     });
     Ok(converted.await.unwrap_or_else(|error| {
@@ -95,18 +92,16 @@ async fn convert(
 
 struct Conversions {
     metrics: WebhookMetrics,
-    /// The lock that makes large requests convert one at a time, on a blocking thread.
-    one_at_a_time: Arc<Mutex<()>>,
-    /// Lets only one request of each client address wait for `one_at_a_time`. So a client that floods the webhook
-    /// delays the API server by at most one conversion.
-    of_address: KeyedSemaphores<IpAddr>,
+    /// Lets large requests convert one at a time, on a blocking thread. A client that floods the webhook delays the API
+    /// server by at most one conversion.
+    large: FairSemaphore,
     /// Rate-limits log lines by the client's address, because the names in a request may be forged.
     log: LogLimiter<IpAddr>,
 }
 
 impl Conversions {
     fn new(metrics: WebhookMetrics) -> Self {
-        Self { metrics, one_at_a_time: Arc::default(), of_address: KeyedSemaphores::new(1), log: LogLimiter::strict() }
+        Self { metrics, large: FairSemaphore::new(Bounds { total: 1, per_address: 1 }), log: LogLimiter::strict() }
     }
 
     fn convert(&self, body: &[u8], address: IpAddr) -> Response {

@@ -13,7 +13,6 @@ pub mod watchdog;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use rules::hazard::{Hazard, Purpose};
 
@@ -50,11 +49,6 @@ pub struct Replicas {
     pub wanted: usize,
     /// Whether the controller creates no further pod while one is unready, as a StatefulSet with `OrderedReady` does.
     pub is_ordered: bool,
-}
-
-pub fn is_ready(pod: &Pod) -> bool {
-    let mut conditions = pod.status.iter().flat_map(|status| &status.conditions).flatten();
-    conditions.any(|condition| condition.type_ == "Ready" && condition.status == "True")
 }
 
 impl Replicas {

@@ -14,14 +14,15 @@ use kube::api::{ApiResource, DeleteParams, ListParams, PartialObjectMeta, PostPa
 use kube::core::GroupVersionKind;
 use kube::{Api, Client, ResourceExt as _};
 use literals::names::is_subdomain;
+use literals::pod::{controller_of, is_ready};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::time::timeout;
 use upgrade_hooks::{PLACEMENT, SCHEDULER};
 
-use crate::core::eviction::controller::{Controller, controller_of, is_job, is_known};
+use crate::core::eviction::controller::{Controller, is_job, is_known};
 use crate::core::eviction::watchdog::{INJECTOR, WEBHOOK, WebhookSelectors, is_injector_ready};
-use crate::core::eviction::{Replica, Replicas, is_ready};
+use crate::core::eviction::{Replica, Replicas};
 use crate::dynamic_resource::dynamic_api;
 use crate::pod_reader::all_pods;
 use crate::raw_object::RawObject;

@@ -13,6 +13,7 @@ use identity::Namespace;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{ApiResource, ListParams, Patch, PatchParams};
 use kube::{Api, ResourceExt};
+use literals::pod::{controller_of, is_ready};
 use rules::hazard::{Hazard, Purpose};
 use runtime::CancellationToken;
 use runtime::events::Events;
@@ -21,9 +22,8 @@ use tokio::time::{Instant, sleep_until};
 
 use self::reporter::Reporter;
 use crate::args::WatchdogPeriod;
-use crate::core::eviction::controller::controller_of;
+use crate::core::eviction::PATIENCE;
 use crate::core::eviction::watchdog::{self, Candidate, Labelling, Verdict};
-use crate::core::eviction::{PATIENCE, is_ready};
 use crate::dynamic_resource::dynamic_api;
 use crate::eviction::cluster::{ApiError, call};
 use crate::eviction::{Gate, Outcome, Request};

@@ -7,11 +7,9 @@ use operator::core::distribution::app_configuration;
 use operator::core::distribution::index::{Caller, Phase};
 use operator::core::distribution::secret_index::SecretState;
 use operator::core::encoding::object::AppIdentity;
-use operator::sidecar_page::{self, ImageTags};
 use proto::operator::v1::operator_client::OperatorClient;
 use proto::operator::v1::{self as pb, ResourceEventType};
 use serde_json::{Value, json};
-use testkit::api_server::ApiServer;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tonic::transport::Channel;
@@ -301,7 +299,7 @@ async fn a_kind_without_definition_is_an_empty_list_and_a_silent_stream() {
 }
 
 #[tokio::test]
-async fn the_page_of_sidecars_shows_which_are_connected_and_which_are_behind() {
+async fn the_list_of_sidecars_shows_which_are_connected_and_which_are_behind() {
     let rig = Rig::synced().await;
     let mut sidecar = rig.sidecar("app");
     let mut stream = stream!(sidecar, component_update, ComponentUpdateRequest);
@@ -318,19 +316,8 @@ async fn the_page_of_sidecars_shows_which_are_connected_and_which_are_behind() {
     let endpoint = json!({ "metadata": { "name": "e", "namespace": "fuse", "resourceVersion": "1" }, "spec": {} });
     rig.apply(ApiKind::HttpEndpoint, &endpoint.to_string());
 
-    let cluster = ApiServer::new();
-    cluster.serve("/api/v1", "pods");
-    let pod = json!({
-        "metadata": { "annotations": { "dapr.io/enabled": "true", "dapr.io/app-id": "app" } },
-        "spec": { "containers": [{ "name": "app", "image": "app:7" }, { "name": "daprd", "image": "daprd:1.18.3" }] },
-        "status": { "podIPs": [{ "ip": "127.0.0.1" }] },
-    });
-    cluster.put("pods", "fuse", "app-0", &pod);
-    let router = sidecar_page::router(rig.store.clone(), ImageTags::new(cluster.client(), vec![None]));
-    let request = http::Request::get("/sidecars").body(axum::body::Body::empty()).unwrap();
-    let response = tower::ServiceExt::oneshot(router, request).await.unwrap();
-    let body = axum::body::to_bytes(response.into_body(), 1 << 16).await.unwrap();
-    let page = String::from_utf8(body.to_vec()).unwrap();
-    let rows = ["fuse\tapp\t127.0.0.1\t1.18.3\t-\tComponent\t0\t0", "fuse\tslow\t-\t-\t-\tComponent\t2\t1"];
-    assert_eq!(page.lines().skip(1).collect::<Vec<_>>(), rows, "{page}");
+    let rows = crate::sidecar_state::sidecars(&rig, "").await;
+    let shown = |row: &serde_json::Value| json!(["appId", "streams", "waiting", "behind"].map(|field| &row[field]));
+    assert_eq!(shown(&rows[0]), json!(["app", ["Component"], 0, 0]));
+    assert_eq!(shown(&rows[1]), json!(["slow", ["Component"], 2, 1]));
 }

@@ -11,7 +11,7 @@ use tower::ServiceExt as _;
 
 use crate::support::{Rig, key};
 
-async fn sidecars(rig: &Rig, query: &str) -> Value {
+pub async fn sidecars(rig: &Rig, query: &str) -> Value {
     let request = http::Request::get(format!("/sidecars.json?{query}")).body(Body::empty()).unwrap();
     let response = operator::sidecar_state::router(rig.store.clone()).oneshot(request).await.unwrap();
     let body = to_bytes(response.into_body(), 1 << 16).await.unwrap();
@@ -66,7 +66,8 @@ async fn it_tells_what_a_sidecar_was_sent_and_why_it_lacks_the_rest() {
     ];
     assert_eq!(receipts(&rig).await, expected);
     let row = json!({
-        "namespace": "fuse", "appId": "cart", "address": null, "configuration": null, "streams": ["Component"], "waiting": 1,
+        "namespace": "fuse", "appId": "cart", "address": null, "configuration": null, "streams": ["Component"],
+        "waiting": 1, "behind": 1,
     });
     assert_eq!(sidecars(&rig, "").await, json!([row]));
     assert_eq!(sidecars(&rig, "namespace=other").await, json!([]));

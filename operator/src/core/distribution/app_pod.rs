@@ -9,7 +9,7 @@ use rules::sidecar::pod::SIDECAR_NAME;
 use serde::Deserialize;
 
 use super::app_configuration::{DaprPod, dapr_pod};
-use super::sidecar_version::{self, SidecarVersion};
+use super::sidecar_version::SidecarVersion;
 
 /// A pod on which Dapr is enabled, or whose own spec runs `daprd`, as the pods of Dapr Shared do.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -136,7 +136,7 @@ impl AppPod {
             metadata.annotations.insert(ENABLED.key.into(), "true".into());
             metadata.annotations.extend(sidecar.configuration().map(|name| (CONFIG.key.into(), name.into())));
         }
-        let tag = sidecar.and_then(|sidecar| sidecar_version::tag(&sidecar.image));
+        let tag = sidecar.and_then(|sidecar| literals::pod::image_tag(&sidecar.image));
         let is_ready = status.conditions.iter().flatten().any(|it| it.r#type == "Ready" && it.status == "True");
         let life = Life { uid: metadata.uid, is_ready: is_ready && metadata.deletion_timestamp.is_none() };
         Some(Self {

@@ -63,12 +63,6 @@ fn grpc(user_agent: &str) -> Option<(u32, u32)> {
     user_agent.split_whitespace().find_map(|word| word.strip_prefix("grpc-go/")).and_then(numbers)
 }
 
-pub fn tag(image: &str) -> Option<&str> {
-    let name = image.split_once('@').map_or(image, |(name, _)| name);
-    let last = name.rsplit('/').next()?;
-    last.split_once(':').map(|(_, tag)| tag)
-}
-
 /// Parses major and minor version from a text such as `1.16.19-mariner` or `v1.17`.
 fn numbers(version: &str) -> Option<(u32, u32)> {
     let mut numbers = version.strip_prefix('v').unwrap_or(version).split(['.', '-']).map(str::parse::<u32>);
@@ -93,7 +87,7 @@ mod tests {
             ("daprd@sha256:abc", "grpc-go/1.79.3", None),
             ("daprd:latest", "", None),
         ] {
-            assert_eq!(is_1_16(tag(image), agent), expected, "{image} {agent}");
+            assert_eq!(is_1_16(literals::pod::image_tag(image), agent), expected, "{image} {agent}");
         }
         assert_eq!(is_1_16(None, "grpc-go/1.78.0"), None);
     }

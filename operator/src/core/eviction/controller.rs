@@ -3,6 +3,7 @@
 
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
+use literals::pod::controller_of;
 use rules::hazard::{Hazard, opts_out};
 use rules::sidecar::pod::SIDECAR_NAME;
 use serde::Deserialize;
@@ -15,10 +16,6 @@ pub struct Controller {
     pub metadata: ObjectMeta,
     spec: Value,
     status: Value,
-}
-
-pub fn controller_of(metadata: &ObjectMeta) -> Option<&OwnerReference> {
-    metadata.owner_references.iter().flatten().find(|owner| owner.controller == Some(true))
 }
 
 /// Whether the owner is of a kind that can be read as a [`Controller`].

@@ -2,26 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, LabelSelectorRequirement};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
+use kube_core::{Selector, SelectorExt as _};
 
-/// Whether `labels` satisfy `selector`. An empty selector matches everything. An expression with an unknown operator
-/// matches nothing.
+/// Whether `labels` satisfy `selector`. An empty selector matches everything, and an invalid one nothing.
 pub fn matches(labels: &BTreeMap<String, String>, selector: &LabelSelector) -> bool {
-    let equal = selector.match_labels.iter().flatten();
-    equal.into_iter().all(|(key, value)| labels.get(key) == Some(value))
-        && selector.match_expressions.iter().flatten().all(|requirement| is_met(requirement, labels))
-}
-
-fn is_met(requirement: &LabelSelectorRequirement, labels: &BTreeMap<String, String>) -> bool {
-    let value = labels.get(&requirement.key);
-    let is_listed = value.is_some_and(|value| requirement.values.iter().flatten().any(|listed| listed == value));
-    match requirement.operator.as_str() {
-        "In" => is_listed,
-        "NotIn" => !is_listed,
-        "Exists" => value.is_some(),
-        "DoesNotExist" => value.is_none(),
-        _ => false,
-    }
+    Selector::try_from(selector.clone()).is_ok_and(|selector| selector.matches(labels))
 }
 
 #[cfg(test)]

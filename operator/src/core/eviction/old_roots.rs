@@ -10,11 +10,9 @@ use identity::{TrustAnchors, covers};
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
+use literals::pod::{controller_of, is_ready};
 use rules::hazard::Purpose;
 use rules::sidecar::pod::SIDECAR_NAME;
-
-use super::controller::controller_of;
-use super::is_ready;
 
 /// The longest pause between two evictions.
 const PAUSE: Duration = Duration::from_mins(1);

@@ -60,7 +60,7 @@ pub struct Heard {
 /// Which stranded sidecars are evicted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Evicted {
-    /// Those that may run actors which have moved, and those that may hang since their lease has expired.
+    /// The pods that may run actors which have moved, and those that may hang since their lease has expired.
     Harmful,
     All,
 }

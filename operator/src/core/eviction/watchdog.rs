@@ -11,9 +11,9 @@ use std::time::Duration;
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
+use literals::pod::controller_of;
 use rules::sidecar::pod::CONTROLLERS;
 
-use super::controller::controller_of;
 use super::label_selector;
 use crate::core::service;
 
