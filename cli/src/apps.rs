@@ -10,7 +10,6 @@ use futures::future::join_all;
 use serde_json::Value;
 
 use crate::cluster::Cluster;
-use crate::collection::escaped;
 use crate::core::actors::{Actors, Hash};
 use crate::core::app::{self, App, AppPod};
 use crate::core::facts::certificate::Certificate;
@@ -22,6 +21,7 @@ use crate::core::facts::role::{PLACES_ACTORS, Role};
 use crate::core::facts::seen::{Seen, Unseen};
 use crate::core::facts::sidecar::Sidecar;
 use crate::core::health::AppHealth;
+use crate::core::output::words::escaped;
 use crate::core::output::words::minor_version;
 use crate::forward::Port;
 use crate::health::Asked;

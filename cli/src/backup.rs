@@ -44,7 +44,7 @@ const STALL: Duration = Duration::from_mins(1);
 fn refused(cluster: &Cluster, status: &Status) -> anyhow::Error {
     if status.code() == Code::Unimplemented {
         return anyhow!(
-            "this scheduler has no backups, because it is upstream's or of an earlier release: \
+            "this scheduler has no backups, because it is upstream's: \
              use --only ca, and for the jobs `{}`, whose file `restore` reads",
             export_command(cluster.dapr_namespace())
         );
@@ -130,7 +130,7 @@ impl<'a> Verified<'a> {
         if fs::metadata(folder).with_context(|| format!("open {}", folder.display()))?.is_file() {
             return Self::of_export(folder, only);
         }
-        let sums = fs::read_to_string(folder.join(SUMS));
+        let sums = fs::File::open(folder.join(SUMS)).and_then(literals::text_file::read);
         let sums =
             sums.with_context(|| format!("{} is no folder of `kubectl dapr backup`: {SUMS}", folder.display()))?;
         let mut sums = read_sums(&sums)?;
@@ -167,7 +167,7 @@ impl<'a> Verified<'a> {
     /// the saved Secret if there is one, and is otherwise `dapr-system`.
     pub fn origin(&self) -> Result<String> {
         let path = self.folder.join(ORIGIN);
-        let noted = match fs::read_to_string(&path) {
+        let noted = match fs::File::open(&path).and_then(literals::text_file::read) {
             Ok(line) if line.ends_with('\n') => line,
             // A truncated name could be the name of another namespace, so it must not be used.
             Ok(_) => bail!("{} is cut off, because its line has no end; use --dapr-namespace", path.display()),
@@ -181,7 +181,7 @@ impl<'a> Verified<'a> {
             }
             Err(error) => return Err(error).context(format!("cannot read {}; use --dapr-namespace", path.display())),
         };
-        let name = crate::connection::name(noted.trim_start_matches('\u{feff}').trim());
+        let name = crate::connection::name(noted.trim());
         name.map_err(|allowed| anyhow!("the backup names no valid namespace: {allowed}; use --dapr-namespace"))
     }
 

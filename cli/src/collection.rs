@@ -17,6 +17,7 @@ use tokio::time::timeout_at;
 
 use crate::core::facts::object::typed;
 use crate::core::facts::seen::{Seen, Unseen};
+use crate::core::output::words::escaped;
 use crate::deadline::Deadline;
 use crate::failure::unseen;
 
@@ -46,14 +47,6 @@ struct Page {
 pub fn resource_of(kind: rules::Kind) -> ApiResource {
     let (group, version) = kind.api_version().split_once('/').unwrap_or(("", kind.api_version()));
     ApiResource::from_gvk_with_plural(&GroupVersionKind::gvk(group, version, kind.name()), kind.plural())
-}
-
-/// Percent-encodes text for use as a path segment or a query value of a URL.
-pub fn escaped(text: &str) -> String {
-    let byte = |byte: u8| {
-        if byte.is_ascii_alphanumeric() || byte == b'-' { char::from(byte).to_string() } else { format!("%{byte:02X}") }
-    };
-    text.bytes().map(byte).collect()
 }
 
 fn failed(error: &impl ToString) -> Unseen {

@@ -11,8 +11,8 @@ use proto::etcd::kv_client::KvClient;
 use proto::etcd::{RangeRequest, RangeResponse};
 use proto::jobs::v1::inspector_client::InspectorClient;
 use proto::jobs::v1::{InspectRequest, Inspection};
+use tonic::Status;
 use tonic::transport::Channel;
-use tonic::{Code, Status};
 
 use crate::cluster::{Cluster, Run};
 use crate::control_plane;
@@ -64,8 +64,7 @@ async fn range(client: &mut KvClient<Channel>, prefix: String, limit: u32) -> Se
     let key = prefix.into_bytes();
     let mut range_end = key.clone();
     *range_end.last_mut().expect("it begins with a folder") += 1;
-    // Payloads are not needed. Upstream's scheduler and earlier releases ignore `without_payloads`, and send them
-    // anyway.
+    // Payloads are not needed. Upstream's scheduler ignores `without_payloads`, and sends them anyway.
     let request =
         RangeRequest { key, range_end, limit: limit.into(), without_payloads: true, ..RangeRequest::default() };
     client.range(request).await.map(tonic::Response::into_inner).map_err(|status| Unseen::Failed(explained(&status)))
@@ -85,19 +84,16 @@ async fn inspect(
     replicas: Vec<Seen<Channel>>,
     request: &InspectRequest,
 ) -> (Vec<Inspection>, Option<String>) {
-    const TOO_OLD: &str = "this version of the scheduler does not report them";
     let ask = |replica: Seen<Channel>| {
         cluster.in_time(async move {
             let answer =
                 InspectorClient::new(replica?).max_decoding_message_size(usize::MAX).inspect(request.clone()).await;
-            answer.map(tonic::Response::into_inner).map_err(|status| {
-                Unseen::Failed(if status.code() == Code::Unimplemented { TOO_OLD.into() } else { explained(&status) })
-            })
+            answer.map(tonic::Response::into_inner).map_err(|status| Unseen::Failed(explained(&status)))
         })
     };
     let answers = join_all(replicas.into_iter().map(ask)).await;
     let failure = answers.iter().find_map(|answer| answer.as_ref().err()).map(ToString::to_string);
-    let failure = failure.or_else(|| answers.is_empty().then(|| TOO_OLD.into()));
+    let failure = failure.or_else(|| answers.is_empty().then(|| "upstream's scheduler does not report them".into()));
     (answers.into_iter().flatten().collect(), failure)
 }
 

@@ -3,9 +3,10 @@
 use std::path::PathBuf;
 
 use clap::{ArgGroup, ValueEnum};
+use globset::GlobMatcher;
 use rules::Rule;
 
-use crate::core::repository::glob::Glob;
+use crate::core::repository::glob;
 
 /// What to analyze, and how to report it. The flags of the cluster are those of all commands.
 #[derive(Debug, clap::Args)]
@@ -26,8 +27,8 @@ pub struct Args {
     #[arg(long, value_name = "PATH", group = "files")]
     pub(super) kubernetes: Vec<PathBuf>,
     /// Leave out files and folders whose path ends like this, such as tests or '*.dev.yaml'; can be repeated
-    #[arg(long, value_name = "PATTERN", requires = "files", value_parser = Glob::new)]
-    pub(super) exclude: Vec<Glob>,
+    #[arg(long, value_name = "PATTERN", requires = "files", value_parser = glob::at_end)]
+    pub(super) exclude: Vec<GlobMatcher>,
     /// Run helm and kubectl to check what the charts and overlays in the folders produce
     #[arg(long, requires = "files")]
     pub(super) render: bool,

@@ -13,48 +13,27 @@ use super::yaml;
 
 /// Max size of one file in MiB. It is checked before the file is parsed.
 pub const MAX_MIB: u64 = 64;
-/// Advice for a file that looks like an unrendered template.
-const RENDER: &str = "if this is a template, render it first: helm template CHART | kubectl dapr analyze -";
-/// Substrings that explain why a text is not valid YAML, each with the advice to print. The last two, a no-break space
-/// and a Markdown code fence, appear in text that was copied from a web page.
-const CAUSES: [(&str, &str); 4] = [
-    ("{{", RENDER),
-    ("{%", RENDER),
-    ("\u{a0}", "replace the no-break space (U+00A0) in this line or the one before"),
-    ("```", "remove the lines with ```"),
-];
 
 /// Why the input of `analyze` could not be read, which makes the exit code 2. In the variants with fields, the first
 /// field is the name of the file.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// A file or folder cannot be read, for example because it is missing or access is denied.
+    /// A file or folder cannot be read, for example because it is missing, access is denied, or it is not text.
     #[error("{0}: {1}")]
     Unreadable(String, io::Error),
     /// The file exceeds the size limit, and was not parsed.
     #[error("{0}: the file is larger than {MAX_MIB} MiB; split it")]
     TooLarge(String),
-    /// The file is neither UTF-8 nor UTF-16. The number is the line of the first invalid byte.
-    #[error("{0}:{1}: this is not UTF-8 or UTF-16; save the file as UTF-8")]
-    Encoding(String, usize),
     /// The YAML is invalid, or exceeds a limit of the parser such as the nesting depth.
     #[error("{0}:{1}")]
     Yaml(String, yaml::Error),
-    /// The YAML is invalid, and the text near the error shows a likely cause. The last field is the advice for it.
-    #[error("{0}:{1}; {2}")]
-    Explained(String, yaml::Error, &'static str),
+    /// The YAML is invalid in or just after a line with `{{` or `{%`, so the file is probably an unrendered template.
+    #[error("{0}:{1}; if this is a template, render it first: helm template CHART | kubectl dapr analyze -")]
+    Template(String, yaml::Error),
     /// The input has no Kubernetes object at all. This is an error so that `helm template … | kubectl dapr analyze -`
     /// does not pass when Helm has failed and printed nothing.
     #[error("no object with apiVersion and kind was found")]
     NoObjects,
-}
-
-impl Error {
-    /// Whether parsing failed in or just after a line with template syntax (`{{` or `{%`), so that the file is probably
-    /// an unrendered template.
-    pub fn is_of_template(&self) -> bool {
-        matches!(self, Self::Explained(_, _, RENDER))
-    }
 }
 
 /// The objects parsed from one file, as far as the rules know their kinds.
@@ -98,12 +77,9 @@ pub fn all_documents(path: &Path) -> Result<Vec<Value>, Error> {
 fn documents(name: &str, text: &str, found: &mut impl FnMut(Value, Positions)) -> Result<(), Error> {
     yaml::documents(text, found).map_err(|error| {
         // Look at the error's line and the one before, because the parser may notice a mistake one line late.
-        let lines: Vec<_> =
-            text.lines().take(error.line as usize).skip(error.line.saturating_sub(2) as usize).collect();
-        match CAUSES.iter().find(|(mark, _)| lines.iter().any(|line| line.contains(mark))) {
-            Some((_, advice)) => Error::Explained(name.to_owned(), error, advice),
-            None => Error::Yaml(name.to_owned(), error),
-        }
+        let mut lines = text.lines().take(error.line as usize).skip(error.line.saturating_sub(2) as usize);
+        let is_template = lines.any(|line| line.contains("{{") || line.contains("{%"));
+        if is_template { Error::Template(name.to_owned(), error) } else { Error::Yaml(name.to_owned(), error) }
     })
 }
 
@@ -142,26 +118,12 @@ pub fn file_text(path: &Path) -> Result<String, Error> {
     text(&name(path), file)
 }
 
-/// Reads `source` up to the size limit, and decodes it as UTF-8, or as UTF-16 if it begins with that byte order mark.
-/// PowerShell writes such UTF-16 files.
+/// Reads the text of `source`, up to the size limit.
 pub fn text(name: &str, source: impl Read) -> Result<String, Error> {
-    let mut bytes = Vec::new();
-    let limited = source.take((MAX_MIB << 20) + 1).read_to_end(&mut bytes);
-    if limited.map_err(|error| Error::Unreadable(name.to_owned(), error))? as u64 > MAX_MIB << 20 {
+    let mut limited = source.take((MAX_MIB << 20) + 1);
+    let text = literals::text_file::read(&mut limited);
+    if limited.limit() == 0 {
         return Err(Error::TooLarge(name.to_owned()));
     }
-    let utf16 = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
-        let units: Vec<u16> = rest.as_chunks().0.iter().copied().map(unit).collect();
-        String::from_utf16_lossy(&units)
-    };
-    let text = match bytes.as_slice() {
-        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
-        _ => String::from_utf8(bytes).map_err(|bad| {
-            let before = &bad.as_bytes()[..bad.utf8_error().valid_up_to()];
-            Error::Encoding(name.to_owned(), before.split(|byte| *byte == b'\n').count())
-        })?,
-    };
-    // Concatenated files can have a byte order mark at the start of any line, not only of the first.
-    Ok(if text.contains('\u{feff}') { text.trim_start_matches('\u{feff}').replace("\n\u{feff}", "\n") } else { text })
+    text.map_err(|error| Error::Unreadable(name.to_owned(), error))
 }

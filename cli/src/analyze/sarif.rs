@@ -1,8 +1,8 @@
 //! Findings as SARIF 2.1.0, which code hosts show beside the lines of a change.
 
 use std::collections::BTreeMap;
-use std::fmt::Write;
 
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use rules::{Finding, Rule, Severity};
 use serde_json::{Value, json};
 
@@ -63,15 +63,10 @@ fn result(finding: &Finding) -> Value {
 /// Percent-encodes a file path as a URI. A relative path stays relative, so that a code host can find the file in the
 /// repository.
 fn uri(path: &str) -> String {
-    let mut uri = String::from(if path.starts_with('/') { "file://" } else { "" });
-    for byte in path.trim_start_matches("./").replace(std::path::MAIN_SEPARATOR, "/").bytes() {
-        if byte.is_ascii_alphanumeric() || b"/-._~".contains(&byte) {
-            uri.push(byte.into());
-        } else {
-            let _ = write!(uri, "%{byte:02X}");
-        }
-    }
-    uri
+    const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+    let scheme = if path.starts_with('/') { "file://" } else { "" };
+    let path = path.trim_start_matches("./").replace(std::path::MAIN_SEPARATOR, "/");
+    format!("{scheme}{}", utf8_percent_encode(&path, ESCAPED))
 }
 
 #[cfg(test)]

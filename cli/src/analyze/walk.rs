@@ -5,8 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
+use globset::GlobMatcher;
+
 use super::files::{self, Error, name};
-use crate::core::repository::glob::Glob;
 use crate::core::repository::kustomization::{self, Kustomization};
 use crate::core::repository::{Layout, Manifest, clean, dapr_run};
 
@@ -40,13 +41,13 @@ pub struct Found {
 
 struct Walk<'a> {
     namespace: &'a str,
-    excluded: &'a [Glob],
+    excluded: &'a [GlobMatcher],
     seen: BTreeSet<PathBuf>,
     found: Found,
 }
 
 /// Walks `paths`, leaving out what matches `excluded`. Objects without a namespace get `namespace`.
-pub fn find(paths: &[&PathBuf], excluded: &[Glob], namespace: &str) -> Result<Found, Error> {
+pub fn find(paths: &[&PathBuf], excluded: &[GlobMatcher], namespace: &str) -> Result<Found, Error> {
     let mut walk = Walk { namespace, excluded, seen: BTreeSet::new(), found: Found::default() };
     for shown in paths {
         if !walk.is_due(shown)? {
@@ -78,7 +79,7 @@ pub fn chart_of(path: &Path) -> Option<&Path> {
 impl Walk<'_> {
     /// Whether the path should be read, because it is neither excluded nor visited before. Marks it as visited.
     fn is_due(&mut self, shown: &Path) -> Result<bool, Error> {
-        Ok(!self.excluded.iter().any(|glob| glob.matches(shown)) && self.seen.insert(absolute(shown)?))
+        Ok(!self.excluded.iter().any(|glob| glob.is_match(shown)) && self.seen.insert(absolute(shown)?))
     }
 
     fn add_path(&mut self, shown: &Path) -> Result<(), Error> {
@@ -143,8 +144,9 @@ impl Walk<'_> {
 
     fn add_file(&mut self, folder: &Path, shown: PathBuf) -> Result<(), Error> {
         let text = match files::file_text(&shown) {
-            Err(Error::Encoding(..))
-                if fs::read(&shown).is_ok_and(|bytes| !mentions_dapr(&String::from_utf8_lossy(&bytes))) =>
+            Err(Error::Unreadable(_, error))
+                if error.kind() == io::ErrorKind::InvalidData
+                    && fs::read(&shown).is_ok_and(|bytes| !mentions_dapr(&String::from_utf8_lossy(&bytes))) =>
             {
                 self.found.invalid.push(shown);
                 return Ok(());
@@ -171,7 +173,7 @@ impl Walk<'_> {
             Ok(parsed) if !is_template => {
                 self.found.manifests.push(Manifest { path, shown, is_named: false, objects: parsed.objects });
             }
-            Err(error) if !is_template && !error.is_of_template() => {
+            Err(error) if !is_template && !matches!(error, Error::Template(..)) => {
                 if mentions_dapr(&text) {
                     return Err(error);
                 }

@@ -100,8 +100,7 @@ impl Etcd {
         Ok(self.range(RangeRequest { count_only: true, ..jobs_from(key(JOBS, b"")) }).await?.count)
     }
 
-    /// Lists the names of all jobs, page by page. This project's scheduler of release 1.18.3 refuses every page after
-    /// the first.
+    /// Lists the names of all jobs, page by page.
     pub async fn names(&self) -> Result<Vec<Vec<u8>>> {
         let (mut names, mut from) = (Vec::new(), key(JOBS, b""));
         loop {

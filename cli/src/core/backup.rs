@@ -72,7 +72,7 @@ pub fn read_sums(text: &str) -> Result<BTreeMap<&'static str, String>, BackupErr
             .find(|known| *known == file.trim_start_matches([' ', '*']).trim_end())?;
         (sum.len() == 64).then(|| (file, sum.to_lowercase()))
     };
-    let lines = text.trim_start_matches('\u{feff}').lines().enumerate().filter(|(_, text)| !text.trim().is_empty());
+    let lines = text.lines().enumerate().filter(|(_, text)| !text.trim().is_empty());
     lines.map(|(at, text)| line(text).ok_or(BackupError::Sums(at + 1))).collect()
 }
 

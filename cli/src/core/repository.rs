@@ -120,7 +120,7 @@ impl Layout {
         let is_self_hosted = |file: &Manifest| {
             let is_given = [&*file.path, file.folder()]
                 .iter()
-                .any(|path| self.given_to_daprd.contains(*path) || patterns.iter().any(|glob| glob.matches(path)));
+                .any(|path| self.given_to_daprd.contains(*path) || patterns.iter().any(|glob| glob.is_match(path)));
             let seems = is_given || hinted.contains(file.folder()) || guesses && file.is_below(&SELF_HOSTED_FOLDERS);
             seems && !for_cluster.contains(file.folder())
         };

@@ -2,8 +2,8 @@
 
 use maud::{Markup, html};
 
-use crate::collection::escaped;
 use crate::core::output::view::Tone;
+use crate::core::output::words::escaped;
 use crate::core::output::words::printable;
 
 pub fn class(tone: Tone) -> Option<&'static str> {

@@ -2,7 +2,7 @@
 
 use serde::Deserialize;
 
-use crate::collection::escaped;
+use crate::core::output::words::escaped;
 
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]

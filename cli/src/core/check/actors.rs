@@ -73,30 +73,44 @@ pub fn lease(facts: &Facts) -> Option<Verdict> {
     }
     let is_single = service.wanted == Some(1);
     let single = format!("all actors stop while the node of the only replica of {} is silent", service.role.name());
-    let fix = format!("set dapr_{}.replicas=3", service.role.name());
+    let fix = match service.role {
+        Role::Placement => "set dapr_placement.replicas=3 with Helm; with Argo CD, remove that value instead",
+        _ => "set dapr_scheduler.replicas=3",
+    };
     let verdict = match (service.has_switch(&flag(service, "actor-lease")), is_single) {
         (true, false) => Verdict::ok("on"),
         (true, true) => Verdict::warning(format!("on, so {single}"), fix, LINK),
-        (false, _) => {
-            Verdict::ok("off").noting(["an upgrade turns it on"]).noting(is_single.then(|| format!("then {single}")))
-        }
+        (false, _) => Verdict::ok("off")
+            .noting(["an upgrade turns it on by default"])
+            .noting(is_single.then(|| format!("if that keeps one replica, {single}"))),
     };
+    let verdict = verdict.noting(shared_node_note(service));
     Some(verdict.noting(facts.pods.iter().flat_map(|pods| sidecar_notes(pods))).noting(withdrawal_note(service)))
 }
 
+/// A note if one of several replicas' nodes has so many of them that the others are no majority.
+fn shared_node_note(service: &Service) -> Option<String> {
+    let nodes: Vec<_> = service.replicas.iter().filter_map(|replica| replica.pod.node.as_deref()).collect();
+    let replicas_on = |node: &str| nodes.iter().filter(|other| **other == node).count();
+    let node = nodes.iter().find(|node| replicas_on(node) > 1 && 2 * replicas_on(node) >= nodes.len())?;
+    Some(format!("all actors stop while {node} is silent, which has {} of {} replicas", replicas_on(node), nodes.len()))
+}
+
 /// Warns of sidecars whose lease is so long that they may still run actors when placement moves them. It also looks at
-/// a control plane without leases, because an upgrade turns them on. `None` if there are no such sidecars.
-pub fn long_leases(facts: &Facts) -> Option<Verdict> {
-    if facts.placer().is_some_and(is_turned_off) {
-        return None;
-    }
-    let given = facts.placer().and_then(|service| duration(service.flag(&flag(service, "max-lease-duration"))?));
-    let max = given.unwrap_or(MAX_LEASE);
+/// a control plane without leases, because an upgrade turns them on. `planned` is the injector's limit in manifests that
+/// are about to be applied, which is zero without leases. `None` if there are no such sidecars.
+pub fn long_leases(facts: &Facts, planned: Option<&str>) -> Option<Verdict> {
+    let installed = facts.placer().and_then(|service| {
+        if is_turned_off(service) { Some("0s") } else { service.flag(&flag(service, "max-lease-duration")) }
+    });
+    let max = Some(planned.or(installed).and_then(duration).unwrap_or(MAX_LEASE)).filter(|max| !max.is_zero())?;
     let pods: Vec<_> = facts.pods.iter().flatten().filter(|pod| lease_of(pod) > Some(max)).collect();
     let longest = pods.iter().filter_map(|pod| lease_of(pod)).max()?.as_secs_f64().ceil();
     let max = max.as_secs_f64();
     let message = format!("dapr.io/actors-disseminate-timeout is above {max}s in {}", listed(&pods));
-    let fix = format!("set global.actors.maxLeaseDuration={longest}s, or restart these pods to give them {max}s");
+    let fix = format!(
+        "restart these pods once the injector limits it, or set global.actors.maxLeaseDuration={longest}s, with which all actors wait longer after a failure"
+    );
     Some(Verdict::warning(message, fix, LINK))
 }
 

@@ -70,7 +70,7 @@ impl Manifests {
         Pod::read(&k8s::Pod { metadata: metadata?, spec, status: None })
     }
 
-    fn flag(&self, role: Role, name: &str) -> Option<String> {
+    pub(super) fn flag(&self, role: Role, name: &str) -> Option<String> {
         self.pod(role)?.container?.flag(name).map(String::from)
     }
 

@@ -127,6 +127,10 @@ impl Report {
     /// Adds the rows for `check --pre --filename`: how applying the rendered manifests would affect the running pods,
     /// and the chart's warnings in them.
     pub fn with_changes(mut self, manifests: Option<&Manifests>, facts: &Facts) -> Self {
+        if let Some(limit) = manifests.and_then(|it| it.flag(Role::Injector, "--max-lease-duration")) {
+            self.checks.retain(|check| check.id != "lease-duration");
+            self.add("lease-duration", actors::long_leases(facts, Some(&limit)));
+        }
         // Sidecars may still run with the CA that an uninstalled release has left.
         let is_change = !facts.lacks_control_plane() || facts.issuer_chain.is_ok();
         for (id, verdict) in manifests.filter(|_| is_change).iter().flat_map(|it| it.changes(facts)) {
@@ -178,7 +182,7 @@ impl Report {
         self.add("sidecar-roots", Verdict::of(&facts.pods, |pods| sidecars::roots(pods, facts)));
         self.add("sidecars-stranded", facts.service(Role::Operator).and_then(actors::stranded));
         self.add("actor-lease", actors::lease(facts));
-        self.add("lease-duration", actors::long_leases(facts));
+        self.add("lease-duration", actors::long_leases(facts, None));
         self.add("resources", Verdict::of(&facts.faulty_objects, |objects| sidecars::resources(objects)));
     }
 

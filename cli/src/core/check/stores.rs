@@ -105,7 +105,7 @@ fn quorum_by_metrics(service: &Service) -> Verdict {
 }
 
 /// Checks the scheduler's replicas for damaged, replaced or unavailable stores. `None` if no replica reports on its
-/// store, as with upstream's scheduler and earlier releases.
+/// store, as with upstream's scheduler.
 pub fn damage(facts: &Facts, scheduler: &Service) -> Option<Verdict> {
     let with = |health: &str| scheduler.named(|state| state.health.as_deref() == Some(health));
     let repair = |pod: &str| format!("kubectl exec --namespace {} {pod} -- /scheduler repair", facts.namespace);
@@ -138,8 +138,7 @@ pub fn damage(facts: &Facts, scheduler: &Service) -> Option<Verdict> {
     })
 }
 
-/// Checks the free space on the scheduler's volumes. `None` if no replica reports it, as with upstream's scheduler and
-/// earlier releases.
+/// Checks the free space on the scheduler's volumes. `None` if no replica reports it, as with upstream's scheduler.
 pub fn volumes(scheduler: &Service) -> Option<Verdict> {
     let with = |room: Room| scheduler.named(|state| state.room == Some(room));
     let lacking = [listed("full", &with(Room::Full)), listed("short of space", &with(Room::Short))];

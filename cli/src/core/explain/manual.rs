@@ -8,35 +8,9 @@ macro_rules! pages {
 pub const PAGES: &[(&str, &str)] = pages! {
     "analyze" "apps" "backup" "differences" "external-issuer" "gitops" "injector" "install" "kubectl-dapr" "limits"
     "operator" "placement" "platforms" "production" "restart" "scheduler" "security" "sentry" "support"
-    "troubleshooting" "tutorial" "upgrade" "workflows" "disruptions" "former-releases" "glossary" "replicas"
+    "troubleshooting" "tutorial" "upgrade" "workflows" "disruptions" "glossary" "replicas"
     "migrate" "nodes" "volumes" "threat-model"
 };
-
-/// Topics that earlier releases printed, each with the topic that has its text now.
-const MOVED: [(&str, &str); 19] = [
-    ("install/eks-with-an-overlay-network", "platforms/eks-with-an-overlay-network"),
-    ("install/openshift-and-ipv6", "platforms/openshift-and-ipv6"),
-    ("install/outside-of-kubernetes", "platforms/outside-of-kubernetes"),
-    ("kubectl-dapr/backup-and-restore", "backup"),
-    ("limits/when-a-replica-of-placement-goes-silent", "placement/when-a-node-goes-silent"),
-    ("placement/a-replica-is-missing-at-the-first-start", "replicas/a-replica-is-missing-at-the-first-start"),
-    ("placement/all-volumes-are-lost", "replicas/all-volumes-are-lost"),
-    ("placement/lost-replicas", "replicas/lost-replicas"),
-    ("placement/more-or-fewer-replicas", "replicas/more-or-fewer-replicas"),
-    (
-        "placement/most-replicas-are-lost-and-they-had-no-volume-claims",
-        "replicas/most-replicas-are-lost-and-they-had-no-volume-claims",
-    ),
-    ("placement/most-volumes-are-lost", "replicas/most-volumes-are-lost"),
-    ("placement/one-volume-is-lost-or-damaged", "replicas/one-volume-is-lost-or-damaged"),
-    ("placement/the-state-of-the-replicas", "replicas/the-state-of-the-replicas"),
-    ("placement/replicas-outside-of-kubernetes", "platforms/several-replicas"),
-    ("production/hosts-of-actors", "placement/when-a-node-goes-silent"),
-    ("restart/what-is-skipped", "restart/which-pods-are-spared"),
-    ("upgrade/back-to-1183", "former-releases/back-to-1183"),
-    ("upgrade/from-this-projects-first-build", "former-releases/from-the-first-build"),
-    ("upgrade/what-applications-notice", "disruptions/upgrades-and-rollbacks"),
-];
 
 /// Converts a link into the command that shows its text. For example, `docs/apps.md#health` becomes
 /// `kubectl dapr explain apps/health`.
@@ -50,7 +24,6 @@ fn anchor(title: &str) -> String {
 
 /// Returns the Markdown of a topic: a whole page for `PAGE`, or one section with its subsections for `PAGE/ANCHOR`.
 pub fn find(topic: &str) -> Option<String> {
-    let topic = MOVED.iter().find(|(former, _)| *former == topic).map_or(topic, |(_, present)| present);
     let (name, wanted) = topic.split_once('/').map_or((topic, None), |(name, anchor)| (name, Some(anchor)));
     let (_, page) = PAGES.iter().find(|(other, _)| *other == name)?;
     let (mut section, mut level, mut is_code) = (String::new(), wanted.is_none().then_some(0), false);
@@ -95,13 +68,6 @@ mod tests {
     fn the_reasons_of_apps_and_workflows_are_explained() {
         assert!(reason("appportclosed").unwrap().contains("the cause: Nothing listens"));
         assert!(reason("NoWorker").unwrap().contains("stuck: yes") && reason("AppPort").is_none());
-    }
-
-    #[test]
-    fn the_topics_of_earlier_releases_are_found() {
-        for (former, _) in MOVED {
-            assert!(find(former).is_some(), "{former}");
-        }
     }
 
     #[test]

@@ -9,6 +9,7 @@ use k8s_openapi::api::core::v1::{
     self as k8s, ContainerStateRunning, ContainerStatus, PodCondition, PodSpec, PodStatus, Probe,
 };
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
+use literals::pod::{image_tag, is_ready};
 
 use super::certificate::Certificate;
 use super::object;
@@ -29,6 +30,7 @@ pub struct Pod {
     /// The name of the pod's ServiceAccount.
     pub account: String,
     pub address: Option<String>,
+    pub node: Option<String>,
     pub is_ready: bool,
     /// When the pod's readiness last changed, or else when the pod was created.
     pub since: Option<Timestamp>,
@@ -150,6 +152,7 @@ impl Pod {
             app_id: (asks || sidecar.is_some()).then(|| app_id.unwrap_or(name).into()),
             account: spec.service_account_name.as_deref().unwrap_or("default").into(),
             address: status.pod_ip.clone(),
+            node: spec.node_name.clone(),
             is_ready,
             since: changed.or(metadata.creation_timestamp.as_ref()).map(|time| time.0),
             start_time: start_time(spec),
@@ -205,7 +208,7 @@ impl Container {
         let metrics = container.ports.iter().flatten().find(|port| port.name.as_deref() == Some(metrics));
         Self {
             name: name.clone(),
-            version: container.image.as_deref().and_then(tag).map(Into::into),
+            version: container.image.as_deref().and_then(image_tag).map(Into::into),
             arguments: variable_flags(container).chain(command_line.cloned()).collect(),
             anchors: Certificate::from_pem(anchors.unwrap_or_default().as_bytes()),
             trust_domain: variable("DAPR_CONTROLPLANE_TRUST_DOMAIN").and_then(|variable| variable.value.clone()),
@@ -287,10 +290,6 @@ fn running(status: &ContainerStatus) -> Option<&ContainerStateRunning> {
     status.state.as_ref()?.running.as_ref()
 }
 
-pub fn is_ready(pod: &k8s::Pod) -> bool {
-    pod.status.as_ref().and_then(|status| condition(status, "Ready")).is_some_and(|ready| ready.status == "True")
-}
-
 fn condition<'a>(status: &'a PodStatus, kind: &str) -> Option<&'a PodCondition> {
     status.conditions.iter().flatten().find(|condition| condition.type_ == kind)
 }
@@ -314,11 +313,6 @@ fn has_app_succeeded(status: &PodStatus) -> bool {
     let mut of_app = status.container_statuses.iter().flatten().filter(|one| one.name != SIDECAR).peekable();
     let code = |one: &ContainerStatus| Some(one.state.as_ref()?.terminated.as_ref()?.exit_code);
     of_app.peek().is_some() && of_app.all(|one| code(one) == Some(0))
-}
-
-fn tag(image: &str) -> Option<&str> {
-    let name = image.split('@').next()?.rsplit('/').next()?;
-    name.split_once(':').map(|(_, tag)| tag)
 }
 
 impl Restarted {
@@ -425,12 +419,6 @@ mod tests {
         ended["status"]["phase"] = json!("Succeeded");
         let other = json!({"metadata": {"name": "a", "annotations": {"dapr.io/enabled": "false"}}});
         assert!(Pod::of_app(&sample::typed(&ended)).is_none() && Pod::of_app(&sample::typed(&other)).is_none());
-    }
-
-    #[test]
-    fn the_port_of_a_registry_and_a_digest_are_no_tag() {
-        let tags = ["host:5000/daprd", "host:5000/daprd:1.18.3@sha256:ab", "daprd@sha256:ab"].map(tag);
-        assert_eq!(tags, [None, Some("1.18.3"), None]);
     }
 
     #[test]

@@ -45,10 +45,9 @@ pub struct Raft {
     pub complete: Option<bool>,
     /// A description of the damage, if the scheduler's store is damaged.
     pub damage: Option<String>,
-    /// The state of the scheduler's store, such as `unavailable` or `replaced`. Earlier releases do not report it.
+    /// The state of the scheduler's store, such as `unavailable` or `replaced`.
     pub health: Option<String>,
-    /// The free space on the scheduler's volume. `None` for placement, and for a scheduler of an earlier release, which
-    /// does not report damage either.
+    /// The free space on the scheduler's volume. `None` for placement.
     pub room: Option<Room>,
     /// Whether the replica has dropped an incomplete last write from its log, and does not vote yet.
     #[serde(default)]

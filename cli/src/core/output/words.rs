@@ -4,20 +4,12 @@
 use std::borrow::Cow;
 
 use jiff::{SignedDuration, Timestamp};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+pub use rules::json::{items, text};
 use serde_json::Value;
 
 /// Max number of names that `some` spells out. Further ones are only counted.
 const NAMED: usize = 3;
-
-/// The value of a JSON string, or an empty string for anything else.
-pub fn text(field: &Value) -> &str {
-    field.as_str().unwrap_or_default()
-}
-
-/// The items of a JSON array, or an empty slice for anything else.
-pub fn items(field: &Value) -> &[Value] {
-    field.as_array().map_or(&[], Vec::as_slice)
-}
 
 pub fn time(field: &Value) -> Option<Timestamp> {
     field.as_str()?.parse().ok()
@@ -78,6 +70,12 @@ pub fn printable_json(json: &str) -> String {
 pub fn minor_version(version: &str) -> Option<(u32, u32)> {
     let (major, rest) = version.trim_start_matches('v').split_once('.')?;
     Some((major.parse().ok()?, rest.split(|c: char| !c.is_ascii_digit()).next()?.parse().ok()?))
+}
+
+/// Percent-encodes text for use as a path segment or a query value of a URL. The result needs no quoting in a shell.
+pub fn escaped(text: &str) -> String {
+    const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_');
+    utf8_percent_encode(text, ESCAPED).to_string()
 }
 
 #[cfg(test)]

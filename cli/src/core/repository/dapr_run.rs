@@ -4,10 +4,11 @@
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
+use globset::GlobMatcher;
 use regex::Regex;
 use serde_json::Value;
 
-use super::glob::Glob;
+use super::glob;
 use super::path::clean;
 use crate::core::output::words::{items, text};
 
@@ -71,9 +72,9 @@ fn of_compose_service(folder: &Path, service: &Value) -> Vec<PathBuf> {
 
 /// Turns a path with Compose variables, such as `${DIR}`, into a glob with `*` for each variable. `None` if the path
 /// has no `$`.
-pub fn pattern(path: &Path) -> Option<Glob> {
+pub fn pattern(path: &Path) -> Option<GlobMatcher> {
     static VARIABLE: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"\$\{[^}]*\}|\$[[:word:]]+").expect("it is valid"));
-    Glob::new(&VARIABLE.replace_all(path.to_str().filter(|path| path.contains('$'))?, "*")).ok()
+    glob::at_end(&VARIABLE.replace_all(path.to_str().filter(|path| path.contains('$'))?, "*")).ok()
 }
 
 fn words(command: &str) -> impl Iterator<Item = &str> {

@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::Pod;
+use literals::pod::is_ready;
 
 use super::sidecar::Sidecar;
 use super::target::Target;
-use crate::core::facts::pod::is_ready;
 use crate::core::health::{AppHealth, Cause};
 use crate::core::output::words::span;
 

@@ -6,6 +6,7 @@ use std::fmt;
 
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
+use literals::pod::controller_of;
 use rules::hazard::{Hazard, opts_out};
 use rules::sidecar::annotations::IMAGE;
 use serde::Serialize;
@@ -54,10 +55,6 @@ impl fmt::Display for Name {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(out, "{} {}/{}", self.kind, self.namespace, self.object)
     }
-}
-
-fn controller_of(metadata: &ObjectMeta) -> Option<&OwnerReference> {
-    metadata.owner_references.iter().flatten().find(|owner| owner.controller == Some(true))
 }
 
 fn kind_of(owner: &OwnerReference) -> String {

@@ -3,6 +3,7 @@
 
 use super::host::Gateway;
 use super::instance::Instance;
+use crate::core::output::words::escaped;
 
 /// A shell prefix that prints its process ID, and then runs the following words as a command with that same ID. It is
 /// put before `kubectl port-forward`.
@@ -27,15 +28,6 @@ pub enum Action<'a> {
 pub fn word(text: &str) -> String {
     let is_plain = !text.is_empty() && text.bytes().all(|c| c.is_ascii_alphanumeric() || b"-_./:".contains(&c));
     if is_plain { text.into() } else { format!("'{}'", text.replace('\'', r"'\''")) }
-}
-
-/// Percent-encodes text as one segment of a URL path. The result needs no quoting in a shell.
-fn segment(text: &str) -> String {
-    let encoded = |byte: u8| match byte {
-        b'0'..=b'9' | b'A'..=b'Z' | b'a'..=b'z' | b'-' | b'_' => char::from(byte).to_string(),
-        _ => format!("%{byte:02X}"),
-    };
-    text.bytes().map(encoded).collect()
 }
 
 impl Instance {
@@ -71,7 +63,7 @@ impl Instance {
             Action::Terminate => "terminate".into(),
             Action::Rerun => return None,
             Action::Purge => "purge".into(),
-            Action::Raise(event) => format!("raiseEvent/{}", segment(event)),
+            Action::Raise(event) => format!("raiseEvent/{}", escaped(event)),
         };
         let (namespace, pod) = (word(&self.namespace), word(&gateway.pod));
         let header = gateway.token.as_ref().map(|(secret, key)| {
@@ -82,7 +74,7 @@ impl Instance {
             "{WITH_PID} kubectl port-forward -n {namespace} {pod} :3500 | ({ONCE_FORWARDED} \
              curl -sS --fail-with-body -X POST {}\"$address/v1.0/workflows/dapr/{}/{operation}\")",
             header.unwrap_or_default(),
-            segment(&self.id)
+            escaped(&self.id)
         ))
     }
 }

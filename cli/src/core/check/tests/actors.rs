@@ -1,5 +1,6 @@
 //! The rows about the lease and stranded sidecars.
 
+use super::platforms::workload;
 use super::*;
 use crate::core::sample::pod_with;
 
@@ -34,7 +35,7 @@ fn a_lease_that_is_turned_off_or_has_a_single_replica_is_a_warning() {
         (&["--actor-lease=true"][..], 3, Status::Ok, "on"),
         (&["--actor-lease=true"], 1, Status::Warning, "on, so all actors stop while the node of the only replica"),
         (&["--actor-lease=false"], 3, Status::Warning, "off, so actors can run on two hosts"),
-        (&[], 1, Status::Ok, "off; note: an upgrade turns it on; note: then all actors stop"),
+        (&[], 1, Status::Ok, "off; note: an upgrade turns it on by default; note: if that keeps one replica, all"),
     ] {
         let mut facts = with_placement(flags);
         of(&mut facts, Role::Placement).wanted = Some(replicas);
@@ -82,4 +83,28 @@ fn a_replica_is_named_while_one_of_its_sidecars_runs_with_a_withdrawn_lease() {
     (replica.pod.name, replica.metrics) = ("placement-1".into(), Ok(Metrics(format!("{gauge} 2"))));
     let message = message_of(&facts, "actor-lease").unwrap();
     assert!(message.contains("run without a lease") && message.contains("the log of placement-1, and"), "{message}");
+}
+
+#[test]
+fn a_node_with_most_replicas_is_named() {
+    let shared = "on; note: all actors stop while a is silent, which has 2 of 3 replicas";
+    for (nodes, expected) in [(["a", "b", "c"], "on"), (["a", "b", "a"], shared)] {
+        let mut facts = with_placement(&["--actor-lease"]);
+        for (replica, node) in of(&mut facts, Role::Placement).replicas.iter_mut().zip(nodes) {
+            replica.pod.node = Some(node.into());
+        }
+        assert_eq!(message_of(&facts, "actor-lease").unwrap(), expected);
+    }
+}
+
+#[test]
+fn before_a_sync_the_limit_in_the_manifests_counts() {
+    let patient = pod_with("patient", "1.19.2", &["--actors-disseminate-timeout", "1m"]);
+    let facts = Facts { pods: Ok(vec![patient]), ..with_placement(&[]) };
+    for (limit, warnings) in [("45s", 1), ("1m", 0), ("0s", 0)] {
+        let injector = workload(Role::Injector, &format!("--max-lease-duration={limit}"));
+        let manifests = Manifests::new(vec![workload(Role::Sentry, ""), injector]).unwrap();
+        let rows = Report::health(&facts).with_changes(Some(&manifests), &facts).checks;
+        assert_eq!(rows.iter().filter(|row| row.id == "lease-duration").count(), warnings, "{limit}");
+    }
 }
