@@ -99,7 +99,7 @@ global:
     # 30 s. With false, an actor can run on two hosts after a node has failed.
     lease: true
     # added: the longest dapr.io/actors-disseminate-timeout that a pod gets, at least 30s. After
-    # a node has failed, its actors wait for 1.8 times this and 6 s.
+    # a node has failed, its actors wait for 1.8 times this, plus 6 s.
     maxLeaseDuration: 30s
     # How long a host that is late for a new table keeps its actors, to finish its calls. Empty means 60s.
     drainLimit: ""
@@ -519,10 +519,6 @@ dapr_scheduler:
   # maxJobSize: 128Mi
   # added: whether a replica with a damaged store is rebuilt from the others by itself.
   autoRepair: true
-  # added: true: the store gets its newest format as soon as all replicas can read it,
-  # which rules out a rollback to a release that cannot. false: only when the scheduler
-  # needs that format, or after a day.
-  raiseFormat: false
   # added: true: the port for metrics tells anybody how many jobs an app has, as an
   # autoscaler needs. No effect on upstream's scheduler.
   serveBacklog: false

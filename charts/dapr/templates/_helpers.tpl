@@ -280,12 +280,20 @@ extraEnvVars, which win if both have a name. Server-side apply refuses two varia
 {{- if not (kindIs "invalid" .global.actors.drainLimit) }}{{ .global.actors.drainLimit }}{{ end -}}
 {{- end -}}
 
+{{/* Takes `global.actors`. Returns its `maxLeaseDuration`, or fails if that is no duration of at least 30 s. */}}
+{{- define "dapr.maxLeaseDuration" -}}
+{{- if not (regexMatch "^(([3-9][0-9]|[1-9][0-9]{2,})s|[1-9][0-9]*(h([0-9]+m)?|m)([0-9]+s)?)$" .maxLeaseDuration) -}}
+{{- fail (printf "global.actors.maxLeaseDuration is %q; allowed is a duration from 30s on, such as 45s or 2m" .maxLeaseDuration) -}}
+{{- end -}}
+{{ .maxLeaseDuration }}
+{{- end -}}
+
 {{/* dict "prefix" of the names "actors" global.actors: the variables for the lease, in the service that places actors. */}}
 {{- define "dapr.leaseEnv" -}}
 - name: {{ .prefix }}_ACTOR_LEASE
   value: {{ .actors.lease | quote }}
 - name: {{ .prefix }}_MAX_LEASE_DURATION
-  value: {{ .actors.maxLeaseDuration | quote }}
+  value: {{ include "dapr.maxLeaseDuration" .actors | quote }}
 {{- end -}}
 
 {{/* dict "scope" . "binary" "/operator" "apiVersion" true: command and first arguments, in the debugger if it is on. */}}

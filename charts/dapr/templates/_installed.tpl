@@ -78,8 +78,8 @@ old pods.
 {{- end -}}
 
 {{/*
-The scheduler's default CPU request, from the result of `dapr.lookUp`. One that runs with the 25m of earlier releases
-keeps them, because the node with its volume may have no room for more.
+The scheduler's default CPU request, from the result of `dapr.lookUp`. One that runs with 25m
+keeps that, because the node with its volume may have no room for more.
 */}}
 {{- define "dapr.schedulerCpu" -}}
 {{- $containers := dig "dapr-scheduler-server" "spec" "template" "spec" "containers" (list dict) .sets -}}

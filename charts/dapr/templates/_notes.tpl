@@ -140,10 +140,10 @@ To keep the old sidecar, upgrade with --reset-then-reuse-values --set global.tag
 > Warning: the cluster had CRDs that drop fields of this release, which can widen a grant.
 > Apply your Dapr resources again, and run `kubectl dapr check`.
 {{- end }}
-{{- if and $steps (not (include "dapr.canRunHooks" .)) }}
+{{- if and $steps (include "dapr.mayBeUpstreams" (dict "global" .V.global "name" .V.dapr_operator.image.name)) }}
 
-> Warning: no hooks ran, because dapr_operator.image.name or global.controlPlane.tag
-> names an image that may lack the hooks. Apply the CRDs of this chart yourself.
+> Warning: no hooks ran, because dapr_operator.image.name names an image
+> that may lack the hooks. Apply the CRDs of this chart yourself.
 {{- end }}
 {{- end -}}
 

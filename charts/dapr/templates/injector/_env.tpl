@@ -40,7 +40,7 @@ upstream's image would refuse unknown flags. */}}
   value: "true"
 {{- end }}
 - name: DAPRCP_INJECTOR_MAX_LEASE_DURATION
-  value: {{ ternary $values.global.actors.maxLeaseDuration "0s" $values.global.actors.lease | quote }}
+  value: {{ ternary (include "dapr.maxLeaseDuration" $values.global.actors) "0s" $values.global.actors.lease | quote }}
 {{- if $values.tcpKeepalive }}
 - name: DAPRCP_INJECTOR_TCP_KEEPALIVE
   value: "true"

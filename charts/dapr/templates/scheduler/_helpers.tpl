@@ -111,9 +111,6 @@ set only if its value is not the default.
 {{- if $values.oneReplicaPerSidecar }}
 - "--one-replica-per-sidecar=true"
 {{- end }}
-{{- if $values.raiseFormat }}
-- "--raise-format=true"
-{{- end }}
 {{- end }}
 {{- end -}}
 

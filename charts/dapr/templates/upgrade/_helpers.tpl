@@ -11,7 +11,7 @@ What the hooks of this installation or upgrade have to do, as JSON. It is empty 
 {{- $scheduler := default dict (get .Installed.sets "dapr-scheduler-server") -}}
 {{- $placesActors := contains "--placement-enabled=true" (dig "spec" "template" dict $scheduler | toJson) -}}
 {{- $placement := get .Installed.sets "dapr-placement-server" -}}
-{{- $wasUpstreams := and (eq .Installed.scheduler "upstream") (not (contains "DAPRCP_SCHEDULER_PEER_IP" (toJson $scheduler.spec))) -}}
+{{- $wasUpstreams := eq .Installed.scheduler "upstream" -}}
 {{- if and .V.global.scheduler.enabled (or (include "dapr.isHeld" $scheduler) (and $wasUpstreams (include "dapr.ownScheduler" .V))) -}}
 {{- $_ := set $steps "scheduler" true -}}
 {{- end -}}
@@ -74,23 +74,14 @@ true
 
 {{/*
 dict "set" the installed StatefulSet of placement "scope" .: returns "true" if actors would wait long in a rolling
-update, otherwise nothing. That is so for a single replica, for upstream's replicas, and for those that find each other
-only by DNS.
+update, otherwise nothing. That is so for a single replica, and for upstream's replicas.
 */}}
 {{- define "dapr.cannotRoll" -}}
 {{- $pod := .set.spec.template -}}
 {{- $image := include "dapr.controlPlaneImage" (dict "scope" .scope "name" .scope.Values.image.name "default" "placement") -}}
 {{- $isOurs := dig "metadata" "labels" "dapr.io/implementation" "" $pod -}}
 {{- $changes := ne $image (first $pod.spec.containers).image -}}
-{{- $usesDnsOnly := not (contains "DAPRCP_PLACEMENT_PEER_IP" (toJson $pod)) -}}
-{{- if or (include "dapr.isHeld" .set) $usesDnsOnly (and $changes (or (not $isOurs) (eq (int .set.spec.replicas) 1))) }}true{{ end -}}
-{{- end -}}
-
-{{/* Returns "true" if the operator's image has the command `upgrade`, otherwise nothing. */}}
-{{- define "dapr.canRunHooks" -}}
-{{- $name := .V.dapr_operator.image.name -}}
-{{- $version := include "dapr.imageVersion" (include "dapr.controlPlaneImage" (dict "scope" .Scope.dapr_operator "name" $name "default" "operator")) -}}
-{{- if and (not (include "dapr.mayBeUpstreams" (dict "global" .V.global "name" $name))) (semverCompare ">=1.19.0" (default "1.19.0" $version)) }}true{{ end -}}
+{{- if or (include "dapr.isHeld" .set) (and $changes (or (not $isOurs) (eq (int .set.spec.replicas) 1))) }}true{{ end -}}
 {{- end -}}
 
 {{/* dict "object" YAML "events" list "weight" number "stays" bool: the object as a hook. Helm deletes it unless it stays. */}}

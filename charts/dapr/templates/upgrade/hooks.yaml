@@ -1,7 +1,7 @@
 {{- /* docs/upgrade.md describes these hooks. */}}
 {{- include "dapr.prepare" . }}
 {{- $steps := include "dapr.upgradeSteps" . | fromJson }}
-{{- if and $steps (include "dapr.canRunHooks" .) }}
+{{- if and $steps (not (include "dapr.mayBeUpstreams" (dict "global" .V.global "name" .V.dapr_operator.image.name))) }}
 {{- $scope := .Scope.dapr_operator }}
 {{- $replaces := or $steps.placement $steps.scheduler }}
 {{- $before := list (ternary "pre-upgrade" "pre-install" .Release.IsUpgrade) }}

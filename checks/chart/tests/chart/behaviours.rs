@@ -170,17 +170,17 @@ fn workers_tick_advance_and_broadcast_address_follow_their_values() {
 }
 
 #[test]
-fn repair_format_and_namespace_quota_are_flags_only_if_changed_and_only_for_our_scheduler() {
-    let changed = "dapr_scheduler.autoRepair=false,dapr_scheduler.raiseFormat=true,dapr_scheduler.serveBacklog=true";
+fn repair_and_namespace_quota_are_flags_only_if_changed_and_only_for_our_scheduler() {
+    let changed = "dapr_scheduler.autoRepair=false,dapr_scheduler.serveBacklog=true";
     let cases: [(&str, &[&str]); 6] = [
         (DEFAULT, &[]),
-        ("dapr_scheduler.autoRepair=null,dapr_scheduler.raiseFormat=null,dapr_scheduler.namespaceSpaceQuota=null", &[]),
-        (changed, &["--auto-repair=false", "--serve-backlog=true", "--raise-format=true"]),
+        ("dapr_scheduler.autoRepair=null,dapr_scheduler.namespaceSpaceQuota=null", &[]),
+        (changed, &["--auto-repair=false", "--serve-backlog=true"]),
         ("dapr_scheduler.namespaceSpaceQuota=256Mi", &["--namespace-space-quota=256Mi"]),
         ("dapr_scheduler.oneReplicaPerSidecar=true", &["--one-replica-per-sidecar=true"]),
         (&format!("{UPSTREAMS_SCHEDULER},{changed},dapr_scheduler.oneReplicaPerSidecar=true"), &[]),
     ];
-    let flags = ["--auto-repair", "--serve-backlog", "--raise-format", "--namespace-space-quota", "--one-replica"];
+    let flags = ["--auto-repair", "--serve-backlog", "--namespace-space-quota", "--one-replica"];
     for (set, expected) in cases {
         let mut found = arguments_of(set, SCHEDULER);
         found.retain(|text| flags.iter().any(|flag| text.starts_with(flag)));

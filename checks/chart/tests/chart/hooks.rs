@@ -141,11 +141,7 @@ fn an_upgrade_applies_a_missing_or_other_definition() {
 #[test]
 fn there_are_none_without_a_cluster_or_an_image_that_has_the_command() {
     let upstreams = render_upstream("default.yaml");
-    for value in [
-        "global.upgradeHooks=false",
-        "global.controlPlane.tag=1.18.3",
-        "dapr_operator.image.name=a.example/operator:1.19.0",
-    ] {
+    for value in ["global.upgradeHooks=false", "dapr_operator.image.name=a.example/operator:1.19.0"] {
         assert_eq!(hooks(&upstreams, &[], &[value]), Objects::new(), "{value}");
     }
     assert_eq!(

@@ -22,6 +22,7 @@ mod dashboards;
 mod defaults;
 mod definitions;
 mod documents;
+mod explain;
 mod hardening;
 mod hooks;
 mod leftovers;

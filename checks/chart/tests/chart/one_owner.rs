@@ -5,7 +5,7 @@ use serde_json::json;
 
 use crate::cluster::Cluster;
 use crate::notes::notes_on;
-use crate::render::{Copy, Objects, arguments, container, object, render, render_chart, reusing};
+use crate::render::{Copy, Objects, arguments, container, object, refusal, render, render_chart, reusing};
 
 const PLACEMENT: &str = "dapr-placement-server";
 
@@ -82,4 +82,16 @@ fn the_operator_may_evict_pods_if_there_are_actors() {
         object(&render(&["--set", set]), "ClusterRole", "dapr-operator-admin").to_string().contains("pods/eviction")
     };
     assert_eq!(["global.actors.enabled=true", "global.actors.enabled=false"].map(may_evict), [true, false]);
+}
+
+#[test]
+fn a_lease_below_30_seconds_is_refused_with_what_is_allowed() {
+    for found in ["29s", "0m", "junk"] {
+        let error = refusal(&[&format!("--set=global.actors.maxLeaseDuration={found}")]);
+        assert!(error.contains(&format!("is \"{found}\"; allowed is a duration from 30s on")), "{error}");
+    }
+    for allowed in ["10800s", "1h", "1m30s"] {
+        let objects = render(&[&format!("--set=global.actors.maxLeaseDuration={allowed}")]);
+        assert_eq!(lease_flags(&objects, PLACEMENT)[1], format!("--max-lease-duration={allowed}"));
+    }
 }

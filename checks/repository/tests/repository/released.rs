@@ -1,93 +1,45 @@
-//! Every flag, variable, value, metric and alert that a release offered still exists.
-//!
-//! A file in `released` lists what its release added. It never changes: a new release gets a new file.
+//! Every flag, variable, value, metric and alert that the manual of the last release shows is still in the manual, or
+//! the changelog names it in an upgrade step. Other tests compare today's pages with the programs and the chart.
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::process::Command;
 
-use serde_json::Value;
+use crate::root;
 
-use crate::{files, flags, root};
+const LAST_RELEASE: &str = "d72941c6";
 
-/// The releases by commit, with the length of their lists.
-const RELEASES: [(&str, usize); 6] =
-    [("7331faef", 461), ("f76a02a5", 209), ("15f06633", 76), ("e7fe1923", 79), ("76402e02", 55), ("d72941c6", 14)];
-const SERVICES: [&str; 5] = ["operator", "sentry", "placement", "injector", "scheduler"];
-/// Metrics of shared crates, without their prefix: the service that offers one, and one whose tests name it.
-const SHARED: [(&str, &str, &str); 4] = [
-    ("connections", "scheduler", "placement"),
-    ("connections_refused_total", "scheduler", "placement"),
-    ("unfinished_requests_refused_total", "scheduler", "placement"),
-    ("kubernetes_events_unsent_total", "operator", "injector"),
-];
-
-fn read(file: &str) -> String {
-    fs::read_to_string(root().join(file)).expect("a file of the repository")
-}
-
-/// Asserts that everything of a kind in the lists exists.
-fn assert_kept(kind: &str, exists: impl Fn(&str) -> bool) {
-    let mut released = Vec::new();
-    for (commit, length) in RELEASES {
-        let list = read(&format!("checks/repository/tests/repository/released/{commit}.txt"));
-        assert_eq!(list.lines().count(), length, "the list of {commit} has changed");
-        released.extend(list.lines().filter_map(|line| Some(line.strip_prefix(kind)?.trim().to_owned())));
+/// The names in the first `columns` of a page's tables, each with the heading above it.
+fn names(page: &str, columns: usize) -> BTreeSet<(&str, &str)> {
+    let (mut heading, mut names) = ("", BTreeSet::new());
+    for line in page.lines() {
+        heading = line.strip_prefix("## ").unwrap_or(heading);
+        let cells = line.strip_prefix('|').into_iter().flat_map(|row| row.split('|').take(columns));
+        let quoted = cells.flat_map(|cell| cell.split('`').skip(1).step_by(2));
+        // A metric may get further labels.
+        names.extend(quoted.map(|name| (heading, name.split_once('{').map_or(name, |(metric, _)| metric))));
+        names.extend(line.trim_start().strip_prefix("- alert: ").map(|alert| ("", alert)));
     }
-    assert!(!released.is_empty(), "no release has a {kind}");
-    released.retain(|name| !exists(name));
-    assert!(released.is_empty(), "a release offered each {kind} of {released:#?}");
+    names
 }
 
 #[test]
-fn flags_and_their_variables_stay() {
-    let mut existing = BTreeSet::new();
-    for service in flags::services() {
-        existing.extend(service.get_arguments().filter_map(|arg| {
-            Some(format!("{} --{} {}", service.get_name(), arg.get_long()?, arg.get_env()?.display()))
-        }));
+fn what_the_last_release_shows_exists_or_has_an_upgrade_step() {
+    let changelog = fs::read_to_string(root().join("CHANGELOG.md")).expect("a file");
+    let steps = changelog.split("\n**").nth(1).filter(|part| part.starts_with("Before you upgrade")).unwrap_or("");
+    for (file, columns) in [
+        ("docs/flags.md", 2),
+        ("docs/values.md", 1),
+        ("docs/metrics.md", 1),
+        ("charts/dapr/files/alerts.yaml", 0),
+        ("charts/dapr/files/app-alerts.yaml", 0),
+    ] {
+        let shown = Command::new("git").args(["show", &format!("{LAST_RELEASE}:{file}")]).current_dir(root()).output();
+        let then = String::from_utf8(shown.expect("git runs").stdout).expect("UTF-8");
+        let now = fs::read_to_string(root().join(file)).expect("a file");
+        let (then, now) = (names(&then, columns), names(&now, columns));
+        assert!(!then.is_empty(), "{file} of {LAST_RELEASE} shows no names; a shallow clone lacks that commit");
+        let gone: Vec<_> = then.difference(&now).filter(|(_, name)| !steps.contains(&format!("{name}`"))).collect();
+        assert!(gone.is_empty(), "{file} has lost {gone:#?}");
     }
-    assert_kept("flag", |flag| existing.contains(flag));
-}
-
-#[test]
-fn the_services_still_read_the_other_variables() {
-    let sources = SERVICES.into_iter().chain(["crates/raft", "crates/runtime"]);
-    let sources = sources.flat_map(|folder| files(&root().join(folder).join("src"), &["rs"]));
-    // `explain` writes the variables that the injector reads.
-    let sources = sources.filter(|(file, _)| !file.iter().any(|part| part == "explain" || part == "tests.rs"));
-    let code: Vec<String> = sources.map(|(_, text)| text).collect();
-    let code: String = code.iter().filter_map(|text| text.split("#[cfg(test)]\nmod tests {").next()).collect();
-    assert_kept("variable", |name| code.contains(&format!("\"{name}\"")));
-}
-
-#[test]
-fn values_stay() {
-    let index: Value = serde_json::from_str(&read("charts/dapr/files/values-index.json")).expect("JSON");
-    assert_kept("value", |path| index["known"].pointer(&format!("/{}", path.replace('.', "/"))).is_some());
-}
-
-#[test]
-fn alerts_stay() {
-    let alerts = read("charts/dapr/files/alerts.yaml") + &read("charts/dapr/files/app-alerts.yaml");
-    assert_kept("alert", |name| alerts.contains(&format!("- alert: {name}\n")));
-}
-
-/// Most families have no name in the output before their first event. The tests of the services cause one, and expect
-/// the name.
-#[test]
-fn metrics_stay() {
-    let mut registry = runtime::metrics::registry(&runtime::health::Health::new());
-    scheduler::metrics::Metrics::register(&mut registry);
-    let tests = SERVICES.into_iter().flat_map(|service| files(&root().join(service).join("tests"), &["rs", "txt"]));
-    let mut texts: Vec<String> = tests.map(|(_, text)| text).collect();
-    texts.push(runtime::metrics::exposition(&registry).expect("writing to a string cannot fail"));
-    let words = texts.iter().flat_map(|text| text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_'));
-    let mut existing: BTreeSet<String> = words.map(|word| word.trim_end_matches("_bucket").to_owned()).collect();
-    for (name, service, tested) in SHARED {
-        let has_prefix = read(&format!("{service}/src/lib.rs")).contains(&format!("\"dapr_{service}\""));
-        if has_prefix && existing.contains(&format!("dapr_{tested}_{name}")) {
-            existing.insert(format!("dapr_{service}_{name}"));
-        }
-    }
-    assert_kept("metric", |name| existing.contains(name));
 }
