@@ -16,8 +16,11 @@ mod control_plane;
 mod daprd;
 mod jobs;
 mod load;
+mod objects;
 mod picture;
 mod pod;
+mod resources;
+mod reviews;
 mod rows;
 mod run;
 mod sidecar;
@@ -31,10 +34,10 @@ use anyhow::{Context as _, Result, ensure};
 use clap::Args;
 use programs::progress::say;
 
-use crate::injector::webhook_configuration;
+use self::objects::team_objects;
+use self::reviews::webhook_configuration;
 use crate::load::allow_files;
 use crate::minimal_cluster::Cluster;
-use crate::operator::objects::team_objects;
 use crate::pods;
 use crate::report::{Report, Runs, grouped};
 use crate::scheduler::replicas::COUNT;
@@ -149,6 +152,6 @@ fn grow(cluster: &Cluster, numbers: Range<usize>) -> Result<Vec<Pod>> {
     let namespaces = numbers.clone().step_by(PER_NAMESPACE).map(namespace);
     cluster.create_namespaces(namespaces.clone())?;
     cluster.create(namespaces.flat_map(|name| team_objects(&name)))?;
-    cluster.create(numbers.clone().map(|number| pods::stored(number, &namespace(number), true)))?;
+    cluster.create(numbers.clone().map(|number| pods::stored(number, &namespace(number))))?;
     numbers.map(|number| Pod::in_cluster(cluster, number, namespace(number))).collect()
 }

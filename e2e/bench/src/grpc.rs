@@ -67,15 +67,6 @@ pub async fn unary(
     Ok(message)
 }
 
-/// Waits until the server accepts more data.
-pub async fn room(stream: &mut SendStream<Bytes>) -> Result<()> {
-    stream.reserve_capacity(1);
-    while stream.capacity() == 0 {
-        poll_fn(|context| stream.poll_capacity(context)).await.context("the stream has ended")??;
-    }
-    Ok(())
-}
-
 /// The messages of a response.
 pub struct Answers {
     head: HeaderMap,

@@ -10,13 +10,11 @@
 //! | `server`, `minimal_cluster`, `object` | a measured process; a real API server with a sentry; its objects |
 //! | `tls`, `grpc`, `pods` | the CA, and TLS like that of sidecars; gRPC on plain HTTP/2; pods and their addresses |
 //! | `load` | what the loads of all benchmarks share |
-//! | `cost`, `pace`, `quiet` | calls in a closed loop, and at a fixed rate; a wait until the machine is idle |
-//! | `crowd`, `hostile` | many sidecars and their observations; the thread of the hostile clients |
+//! | `cost`, `quiet` | calls in a closed loop; how busy the machine was |
+//! | `crowd` | many sidecars and their observations |
 //! | `quantiles`, `report` | quantiles; the runs of both sides, and the table of results |
 //! | `placement` | sidecars with streams that acknowledge at once, at placement and at the scheduler |
 //! | `sentry` | clients that request certificates |
-//! | `operator` | sidecars with streams, beside a real API server |
-//! | `injector` | admission reviews like those of the API server |
 //! | `scheduler` | workflows in daprd, and sidecars that schedule and answer jobs, beside three replicas |
 //! | `fleet` | all five services with thousands of sidecars, beside a real API server |
 //! | `actors` | in a cluster: actors with real sidecars while their hosts are scaled and placement is disturbed |
@@ -29,13 +27,9 @@ mod crowd;
 pub mod fleet;
 pub mod go_programs;
 mod grpc;
-mod hostile;
-pub mod injector;
 mod load;
 mod minimal_cluster;
 mod object;
-pub mod operator;
-mod pace;
 pub mod placement;
 mod pods;
 mod quantiles;
@@ -63,13 +57,9 @@ pub struct Bench {
 pub enum Subject {
     /// Measure placement: sidecars connect, change their actor types and stay.
     Placement(placement::Options),
-    /// Measure the operator: streams and lists of many sidecars, changed objects, a restart.
-    Operator(operator::Options),
-    /// Measure the injector: reviews of small and large pods.
-    Injector(injector::Options),
     /// Measure three replicas of the scheduler: workflows, cost of jobs, lateness, outages, many stored reminders.
     Scheduler(scheduler::Options),
-    /// Measure sentry: certificates on open and on new connections, memory with many pods.
+    /// Measure sentry: certificates on open and on new connections.
     Sentry(sentry::Options),
     /// Measure all five services with thousands of sidecars: memory, idle CPU time, a cold start, restarts.
     Fleet(fleet::Options),
@@ -83,8 +73,6 @@ pub fn run(bench: &Bench) -> Result<()> {
     let Bench { comparison, subject } = bench;
     match subject {
         Subject::Placement(options) => placement::run(comparison, options),
-        Subject::Operator(options) => operator::run(comparison, options),
-        Subject::Injector(options) => injector::run(comparison, options),
         Subject::Scheduler(options) => scheduler::run(comparison, options),
         Subject::Sentry(options) => sentry::run(comparison, options),
         Subject::Fleet(options) => fleet::run(comparison, options),

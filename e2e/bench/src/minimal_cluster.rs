@@ -1,7 +1,6 @@
 //! A real API server with etcd and a sentry, for measurements of services that need them.
 
 use std::fs;
-use std::time::Instant;
 
 use anyhow::{Context, Result};
 use cluster::api_server::Admin;
@@ -15,7 +14,6 @@ use programs::command::output;
 use programs::ours::chart_folder;
 use serde_json::{Value, json};
 use tokio::runtime::{Builder, Runtime};
-use tokio::task::JoinSet;
 
 use crate::object::Object;
 use crate::server::{Server, ServerCommand};
@@ -31,8 +29,6 @@ const AT_ONCE: usize = 64;
 pub struct Cluster {
     programs: Programs,
     client: kube::Client,
-    /// Sends requests to the API server from its own thread. The thread with the simulated sidecars is busy with their
-    /// events, so it would notice an answer too late.
     runtime: Runtime,
     /// Gives the measured services their certificates.
     pub sentry: Server,
@@ -40,12 +36,7 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Starts everything except the measured services, and creates the namespaces of the applications.
-    pub fn start(programs: &Programs) -> Result<Self> {
-        Self::with_flags(programs, &[])
-    }
-
-    /// Like [`Self::start`], with further flags of the API server.
+    /// Starts everything except the measured services, with further flags of the API server.
     pub fn with_flags(programs: &Programs, flags: &[String]) -> Result<Self> {
         let api = TemporaryApiServer::with_flags(testkit::free_port, flags)?;
         apply_crds(&api.admin)?;
@@ -81,19 +72,6 @@ impl Cluster {
             request.header("content-type", "application/json").body(json!({"spec": spec}).to_string().into())?;
         let answer: Value = self.runtime.block_on(self.client.request(request)).context("request a token")?;
         Ok(answer["status"]["token"].as_str().context("the API server has sent no token")?.to_owned())
-    }
-
-    /// Applies objects, many of them concurrently. Returns when the API server had answered all requests.
-    pub async fn apply(&self, objects: Vec<Object>) -> Result<Instant> {
-        let client = self.client.clone();
-        let mut task = JoinSet::new();
-        let apply_all = async move {
-            let requests = futures::stream::iter(objects).map(|object| apply(client.clone(), object));
-            requests.buffer_unordered(AT_ONCE).try_for_each(|()| async { Ok(()) }).await?;
-            anyhow::Ok(Instant::now())
-        };
-        task.spawn_on(apply_all, self.runtime.handle());
-        task.join_next().await.context("the task that applied the objects ended early")??
     }
 
     /// The requests that the services and the benchmark have sent to the API server, including this one.

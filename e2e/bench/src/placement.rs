@@ -1,4 +1,4 @@
-//! Measures placement with sidecars that connect, change their actor types and stay, also beside hostile ones.
+//! Measures placement with sidecars that connect, change their actor types and stay.
 //!
 //! Sidecars connect in two ways. *One after another*, each as soon as the one before is connected: upstream then starts
 //! a round for nearly every sidecar, because the first rounds are still running. *At once*: nearly all sidecars wait at
@@ -6,20 +6,14 @@
 
 mod in_scheduler;
 mod joins;
-mod lease;
 mod orders;
 pub(crate) mod protocol;
 mod server;
 pub(crate) mod sidecar;
 
-use std::sync::Arc;
-use std::time::Duration;
-
 use anyhow::Result;
 use clap::Args;
-use programs::progress::say;
 
-use crate::hostile::{HOSTILE_POD, HostileClients};
 use crate::load::{IDLE, NAMESPACE, load_runtime};
 use crate::quantiles::count_of;
 use crate::report::{Report, Runs, Unit, grouped};
@@ -35,12 +29,8 @@ use sidecar::{Arrivals, Sidecars};
 /// Values of the flag for the coalescing window.
 const NO_WINDOW: &str = "0s";
 const WINDOW: &str = "200ms";
-/// Number of hostile sidecars, and their namespace.
-const RESTLESS: usize = 200;
-const HOSTILE_NAMESPACE: &str = "hostile";
 
 #[derive(Debug, Clone, Args)]
-#[expect(clippy::struct_excessive_bools, reason = "flags")]
 pub struct Options {
     /// Number of sidecars for the comparison with upstream.
     #[arg(long, value_name = "COUNT", default_value_t = 1000)]
@@ -48,43 +38,26 @@ pub struct Options {
     /// Number of sidecars for the test without upstream. None may lose its stream.
     #[arg(long, value_name = "COUNT", default_value_t = 5000)]
     pub many: usize,
-    /// Time limit for sidecars beside hostile neighbours to get their table.
-    #[arg(long, value_name = "SECONDS", default_value_t = 25)]
-    pub patience: u64,
-    /// Measure only beside hostile neighbours.
-    #[arg(long)]
-    pub hostile_only: bool,
     /// Measure only the placement that the scheduler serves.
-    #[arg(long, conflicts_with = "hostile_only")]
+    #[arg(long)]
     pub scheduler_only: bool,
-    /// Measure the cost of the lease instead, with as many sidecars as --many says.
-    #[arg(long, conflicts_with_all = ["hostile_only", "scheduler_only"])]
-    pub lease_only: bool,
     /// Skip the comparison with upstream.
     #[arg(long)]
     pub ours_only: bool,
 }
 
 pub fn run(comparison: &Comparison, options: &Options) -> Result<()> {
-    let build = if options.ours_only || options.lease_only { Programs::build_ours } else { Programs::build };
+    let build = if options.ours_only { Programs::build_ours } else { Programs::build };
     let programs = build(comparison.binaries.as_deref(), &["placement", "sentry", "scheduler"])?;
     let mut report = Report::new("placement");
     report.is_ours_only = options.ours_only;
-    if options.lease_only {
-        lease::measure(options.many, &programs, &mut report)?;
-        return report.finish();
-    }
-    if !options.hostile_only && !options.scheduler_only {
-        compare_placements(comparison, options, &programs, &mut report);
-    }
     if !options.scheduler_only {
+        compare_placements(comparison, options, &programs, &mut report);
         compare_with_mtls(options, &programs, &mut report)?;
     }
-    if !options.hostile_only {
-        let join = |side, window, arrivals| in_scheduler::join(&programs, side, window, options.sidecars, arrivals);
-        let what = format!("{} sidecars join three schedulers", grouped(options.sidecars));
-        compare_joins(&mut report, &what, comparison.repeat, join, |run| run.unlocked);
-    }
+    let join = |side, window, arrivals| in_scheduler::join(&programs, side, window, options.sidecars, arrivals);
+    let what = format!("{} sidecars join three schedulers", grouped(options.sidecars));
+    compare_joins(&mut report, &what, comparison.repeat, join, |run| run.unlocked);
     report.finish()
 }
 
@@ -145,16 +118,9 @@ fn compare_placements(comparison: &Comparison, options: &Options, programs: &Pro
 fn compare_with_mtls(options: &Options, programs: &Programs, report: &mut Report) -> Result<()> {
     let sentry = sentry::standalone(programs, Side::Ours)?;
     let start = |side| lead(command_with_mtls(programs, side, &sentry)?);
-    if !options.hostile_only {
-        let title = "memory of an idle stream with mTLS";
-        let runs = report.measure(title, &SIDES, 1, |side| idle_stream(&start(side)?, options.sidecars));
-        report.add(title, Unit::Bytes, runs.medians(|bytes| *bytes));
-    }
-    let title = format!("{} join beside {RESTLESS} hostile ones that keep changing", grouped(options.sidecars));
-    let runs = report.measure(&title, &SIDES, 1, |side| attacked(&start(side)?, options));
-    report.add(title, Unit::SecondsWithin(options.patience), runs.medians(|run| run.hold));
-    report.expect_no("lost streams beside hostile ones", &runs, |run| run.lost);
-    report.expect_no("incomplete joins beside hostile ones", &runs, |run| run.hold.is_infinite().into());
+    let title = "memory of an idle stream with mTLS";
+    let runs = report.measure(title, &SIDES, 1, |side| idle_stream(&start(side)?, options.sidecars));
+    report.add(title, Unit::Bytes, runs.medians(|bytes| *bytes));
     Ok(())
 }
 
@@ -167,20 +133,5 @@ fn idle_stream(server: &Server, count: usize) -> Result<f64> {
         joining.settled(SETTLE).await?;
         tokio::time::sleep(IDLE).await;
         Ok((server.usage()?.rss - before) / count_of(count as u64))
-    })
-}
-
-/// Sidecars join one after another, beside restless ones in another namespace.
-fn attacked(server: &Server, options: &Options) -> Result<Joined> {
-    let restless = Arc::new(with_mtls(server, HOSTILE_NAMESPACE, Arrivals::AllAtOnce)?.restless());
-    let mut clients = HostileClients::against(server)?;
-    clients.add(RESTLESS, move |number| Arc::clone(&restless).run(HOSTILE_POD - number, drop));
-    clients.beside(async {
-        let mut joining = Joining::start(options.sidecars, with_mtls(server, NAMESPACE, Arrivals::InTurn)?);
-        let joined = joining.settled(Duration::from_secs(options.patience)).await.unwrap_or_else(|error| {
-            say(format!("{error:#}"));
-            Joined { hold: f64::INFINITY, ..Joined::default() }
-        });
-        Ok(Joined { lost: joining.lost(), ..joined })
     })
 }

@@ -47,21 +47,12 @@ pub fn app(number: usize) -> String {
     format!("app-{number}")
 }
 
-/// One pod for each of the apps `0..all`. The first `with_sidecar` ones use Dapr.
-pub fn in_cluster(all: usize, with_sidecar: usize) -> impl Iterator<Item = Object> {
-    (0..all).map(move |number| stored(number, &namespace(number), number < with_sidecar))
-}
-
 /// The pod of the app with this number, as it is in the cluster.
-pub fn stored(number: usize, namespace: &str, has_sidecar: bool) -> Object {
+pub fn stored(number: usize, namespace: &str) -> Object {
     let mut pod = manifest(number, BYTES);
     pod["metadata"]["name"] = app(number).into();
     pod["metadata"]["namespace"] = namespace.into();
-    if has_sidecar {
-        pod["metadata"]["labels"]["dapr.io/sidecar-injected"] = "true".into();
-    } else {
-        pod["metadata"]["annotations"] = json!({});
-    }
+    pod["metadata"]["labels"]["dapr.io/sidecar-injected"] = "true".into();
     Object::core(namespace, "pods", pod)
 }
 
@@ -110,12 +101,6 @@ pub fn manifest(number: usize, bytes: usize) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn the_requested_number_of_pods_have_a_sidecar() {
-        let pods: Vec<_> = in_cluster(30, 3).map(|pod| pod.json.to_string().contains("dapr.io/")).collect();
-        assert_eq!((pods.len(), pods.iter().filter(|has_sidecar| **has_sidecar).count()), (30, 3));
-    }
 
     #[test]
     fn a_pod_has_the_requested_size() {

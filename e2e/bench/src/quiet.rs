@@ -1,19 +1,10 @@
-//! Waits until the machine is idle. Work that a former measurement left behind, such as garbage collection, would delay
-//! the calls of the next one.
+//! Tells how busy the machine was.
 
 use std::fs;
-use std::time::Duration;
 
 use anyhow::{Context, Result};
-use tokio::time::{Instant, sleep};
 
 const FILE: &str = "/proc/stat";
-/// How long the cores are observed at a time.
-const PERIOD: Duration = Duration::from_millis(250);
-/// The next measurement begins after this time even if other work does not end.
-const PATIENCE: Duration = Duration::from_secs(3);
-/// An idle machine uses at most one in this many parts of its CPU time, because API server and etcd always need some.
-const BUSY_PART: u64 = 10;
 
 /// CPU time of all cores since the start of the machine, in clock ticks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -22,21 +13,6 @@ pub struct Ticks {
     unused: u64,
     /// The part of `used` that the hypervisor gave to other machines.
     stolen: u64,
-}
-
-/// Returns when the machine is idle, or after a few seconds.
-pub async fn until_idle() -> Result<()> {
-    let started = Instant::now();
-    let mut before = Ticks::now()?;
-    while started.elapsed() < PATIENCE {
-        sleep(PERIOD).await;
-        let now = Ticks::now()?;
-        if now.is_idle_since(before) {
-            break;
-        }
-        before = now;
-    }
-    Ok(())
 }
 
 impl Ticks {
@@ -67,11 +43,6 @@ impl Ticks {
         let [idle, stolen] = [unused, stolen].map(|part| part * 100 / (used + unused).max(1));
         format!("CPU time: {idle} % idle, {stolen} % taken by the hypervisor")
     }
-
-    fn is_idle_since(self, before: Self) -> bool {
-        let Self { used, unused, .. } = self.since(before);
-        used * BUSY_PART <= used + unused
-    }
 }
 
 #[cfg(test)]
@@ -90,12 +61,5 @@ mod tests {
         let load =
             Ticks { used: 190, unused: 30, stolen: 85 }.describe_since(Ticks { used: 10, unused: 10, stolen: 5 });
         assert_eq!(load, "CPU time: 10 % idle, 40 % taken by the hypervisor");
-    }
-
-    #[test]
-    fn a_machine_that_uses_more_than_a_tenth_of_its_time_is_not_idle() {
-        let before = Ticks { used: 100, unused: 1000, stolen: 0 };
-        assert!(Ticks { used: 105, unused: 1045, ..before }.is_idle_since(before));
-        assert!(!Ticks { used: 106, unused: 1044, ..before }.is_idle_since(before));
     }
 }

@@ -1,6 +1,5 @@
 //! Runs measurements on both sides, and prints their table as `docs/performance.md` has it.
 
-use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::fs;
 
@@ -41,15 +40,13 @@ pub struct Report {
     /// Whether upstream is left out.
     pub is_ours_only: bool,
     rows: Vec<String>,
-    /// The cells of a further column, by the numbers of their rows.
-    single: BTreeMap<usize, String>,
     failures: Vec<String>,
 }
 
 impl Report {
     pub fn new(service: &str) -> Self {
         let heading = format!("{service}, {}", machine());
-        Self { heading, is_ours_only: false, rows: vec![], single: BTreeMap::new(), failures: vec![] }
+        Self { heading, is_ours_only: false, rows: vec![], failures: vec![] }
     }
 
     /// Measures the sides in turn, `times` times. A run that fails has no result, and lets [`Self::finish`] fail.
@@ -98,20 +95,8 @@ impl Report {
         self.rows.push(format!("| {} | {upstream} | {ours} | {ratio} |", title.as_ref()).replace("  ", " "));
     }
 
-    /// Like [`Self::add`], with the result of a single replica of ours in a further column.
-    pub fn add_with_single(&mut self, title: impl AsRef<str>, unit: Unit, figures: Figures, single: Option<f64>) {
-        self.single.extend(single.map(|value| (self.rows.len(), unit.show(value))));
-        self.add(title, unit, figures);
-    }
-
     fn table(&self) -> String {
-        if self.single.is_empty() {
-            return format!("| measurement | upstream | here | ratio |\n|---|--:|--:|--:|\n{}", self.rows.join("\n"));
-        }
-        let cell = |row: usize| self.single.get(&row).map_or_else(String::new, |cell| format!(" {cell}"));
-        let rows: Vec<_> =
-            self.rows.iter().enumerate().map(|(number, row)| format!("{row}{} |", cell(number))).collect();
-        format!("| measurement | upstream | here | ratio | one replica |\n|---|--:|--:|--:|--:|\n{}", rows.join("\n"))
+        format!("| measurement | upstream | here | ratio |\n|---|--:|--:|--:|\n{}", self.rows.join("\n"))
     }
 
     /// Prints the table, and then fails if a measurement or a check did.
@@ -195,16 +180,6 @@ mod tests {
         report.add("b", Unit::Count, [None, Some(3.0)]);
         report.add("c", Unit::SecondsWithin(25), [Some(f64::INFINITY), Some(1.0)]);
         assert_eq!(report.rows, ["| a | 10 | 39 | 3.90 |", "| b | | 3 | |", "| c | over 25 s | 1.00 s | |"]);
-    }
-
-    #[test]
-    fn a_table_has_the_column_for_one_replica_only_if_a_row_has_its_result() {
-        let mut report = Report::new("test");
-        report.add_with_single("a", Unit::Count, [Some(10.0), Some(20.0)], None);
-        assert!(report.table().ends_with("| ratio |\n|---|--:|--:|--:|\n| a | 10 | 20 | 2.00 |"));
-        report.add_with_single("b", Unit::Count, [None, Some(3.0)], Some(4.0));
-        let rows = "| one replica |\n|---|--:|--:|--:|--:|\n| a | 10 | 20 | 2.00 | |\n| b | | 3 | | 4 |";
-        assert!(report.table().ends_with(rows), "{}", report.table());
     }
 
     #[test]

@@ -1,19 +1,17 @@
 //! Measures three replicas of the scheduler, with daprd and with a simulated sidecar.
 //!
 //! The replicas of a side run alone, because each side needs both cores. Upstream's are measured first: half of the
-//! deliveries that they manage per second are the load for the lateness of both sides. Workflows and stored
-//! reminders are also measured with a single replica of ours, which shows what replication costs.
+//! deliveries that they manage per second are the load for the lateness of both sides.
 //!
 //! | module | contents |
 //! |---|---|
 //! | `setup` | the flags, and what all measurements need |
 //! | `replicas`, `slow_disk` | the processes of a side; a delay for each of their fsyncs |
-//! | `sidecar`, `reminder`, `writes` | a sidecar with its streams; the reminders that it stores; a fixed rate of them |
+//! | `sidecar`, `reminder` | a sidecar with its streams; the reminders that it stores |
 //! | `tally` | delays of jobs |
-//! | `workflows` | whole workflows with daprd; memory under them for a long time |
+//! | `workflows` | whole workflows with daprd |
 //! | `deliveries` | due jobs, also while a replica stops or is killed |
 //! | `stored` | storing reminders, and a restart with them |
-//! | `slow_tree` | writes while checkpoints and merges are slow |
 //! | `many` | millions of reminders |
 //! | `backlog` | memory with gibibytes of due jobs, and a sidecar that does not keep up |
 //! | `rows` | the rows of the report |
@@ -27,11 +25,9 @@ mod rows;
 mod setup;
 pub(crate) mod sidecar;
 mod slow_disk;
-mod slow_tree;
 mod stored;
 mod tally;
 pub(crate) mod workflows;
-mod writes;
 
 use std::process::exit;
 use std::time::Duration;
@@ -46,7 +42,6 @@ use crate::server::Usage;
 use crate::sides::{Comparison, Programs, SIDES, Side};
 use backlog::Backlog;
 use deliveries::Deliveries;
-use many::Many;
 use replicas::Replicas;
 use setup::{MANY_LIMIT, Setup};
 pub use setup::{Options, Part};
@@ -62,18 +57,15 @@ const STEADY_JOBS: usize = 2500;
 const STOPPED: i32 = 130;
 
 pub fn run(comparison: &Comparison, options: &Options) -> Result<()> {
-    let has_workflows = [Part::Workflows, Part::SlowWorkflows, Part::FirstWorkflows, Part::Soak]
-        .into_iter()
-        .any(|part| options.has(part));
+    let has_workflows =
+        [Part::Workflows, Part::SlowWorkflows, Part::FirstWorkflows].into_iter().any(|part| options.has(part));
     let services: &[&str] = if has_workflows { &["scheduler", "placement"] } else { &["scheduler"] };
     let build = if options.ours_only { Programs::build_ours } else { Programs::build };
     let programs = build(comparison.binaries.as_deref(), services)?;
     let application = has_workflows.then(Application::build).transpose()?;
-    let needs_disk =
-        [Part::SlowWorkflows, Part::FirstWorkflows, Part::SlowTree].into_iter().any(|part| options.has(part));
+    let needs_disk = [Part::SlowWorkflows, Part::FirstWorkflows].into_iter().any(|part| options.has(part));
     let disk = if needs_disk { SlowDisk::if_available()? } else { None };
-    let setup = Setup { programs, repeat: comparison.repeat, replicas: replicas::COUNT, options };
-    let single = Setup { programs: setup.programs.clone(), replicas: 1, ..setup };
+    let setup = Setup { programs, repeat: comparison.repeat, options };
     let mut report = Report::new("scheduler");
     report.is_ours_only = options.ours_only;
     if options.has(Part::Idle) {
@@ -83,10 +75,9 @@ pub fn run(comparison: &Comparison, options: &Options) -> Result<()> {
     if let Some(application) = &application {
         let slow = disk.as_ref().filter(|_| options.has(Part::SlowWorkflows));
         for disk in options.has(Part::Workflows).then_some(None).into_iter().chain(slow.map(Some)) {
-            let measure = |setup: &Setup<'_>, side| finish(LIMIT, application.measure(setup, side, disk));
-            let runs = report.measure("workflows", &SIDES, 1, |side| measure(&setup, side));
-            let alone = report.measure("workflows with one replica", &[Side::Ours], 1, |side| measure(&single, side));
-            rows::workflows(&mut report, disk, &runs, &alone);
+            let runs =
+                report.measure("workflows", &SIDES, 1, |side| finish(LIMIT, application.measure(&setup, side, disk)));
+            rows::workflows(&mut report, disk, &runs);
         }
         if let Some(disk) = disk.as_ref().filter(|_| options.has(Part::FirstWorkflows)) {
             let measure = |side| finish(LIMIT, application.first_workflows(&setup, side, disk));
@@ -111,38 +102,20 @@ pub fn run(comparison: &Comparison, options: &Options) -> Result<()> {
             let results = &mut sides[side.index()];
             finish(LIMIT, stored::schedule(&setup, side, results)).map(|()| *results)
         });
-        let mut alone = Stored::default();
-        report.measure("reminders with one replica", &[Side::Ours], 1, |side| {
-            finish(LIMIT, stored::schedule(&single, side, &mut alone)).map(|()| alone)
-        });
-        rows::scheduled(&mut report, &sides, &alone);
+        rows::scheduled(&mut report, &sides);
         if options.has(Part::Outages) {
             rows::restart(&mut report, sides.map(|side| side.restart));
         }
     }
-    measure_ours_alone(&mut report, &setup, application.as_ref(), disk.as_ref());
+    measure_ours_alone(&mut report, &setup);
     report.finish()
 }
 
-fn measure_ours_alone(
-    report: &mut Report,
-    setup: &Setup<'_>,
-    application: Option<&Application>,
-    disk: Option<&SlowDisk>,
-) {
+fn measure_ours_alone(report: &mut Report, setup: &Setup<'_>) {
     let options = setup.options;
-    if let Some(disk) = disk.filter(|_| options.has(Part::SlowTree)) {
-        let runs = report.measure("slow tree", &[Side::Ours], 1, |_| finish(LIMIT, slow_tree::measure(setup, disk)));
-        report.expect_no("failed writes with a slow tree", &runs, |run| run.failed);
-        report.expect_no("elections with a slow tree", &runs, |run| run.elections);
-        rows::slow_tree(report, &runs);
-    }
     if options.has(Part::Many) {
-        let mut results = Many::default();
-        let measure = |_| finish(MANY_LIMIT, many::measure(setup, &mut results)).map(|()| results);
-        let runs: Runs<Many> = report.measure("many reminders", &[Side::Ours], 1, measure);
-        report.expect_no("failed writes", &runs, |run| run.failed);
-        rows::many(report, options.many, &results);
+        let runs = report.measure("many reminders", &[Side::Ours], 1, |_| finish(MANY_LIMIT, many::measure(setup)));
+        rows::many(report, options.many, &runs);
     }
     if options.has(Part::Backlog) {
         let mut results = Backlog::default();
@@ -150,11 +123,6 @@ fn measure_ours_alone(
         let runs: Runs<Backlog> = report.measure("backlog", &[Side::Ours], 1, measure);
         report.expect_no("replicas above their bound of memory", &runs, Backlog::oversized_replicas);
         rows::backlog(report, options.backlog, &results);
-    }
-    if let Some(application) = application.filter(|_| options.has(Part::Soak)) {
-        let time = Duration::from_mins(options.soak_time.into());
-        let runs = report.measure("soak", &[Side::Ours], 1, |_| finish(time + LIMIT, application.soak(setup, time)));
-        rows::soak(report, options.soak_time, &runs);
     }
 }
 

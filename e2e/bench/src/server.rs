@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use cluster::http;
 use cluster::process::{stat_fields, status_kib};
-use rustix::process::{Pid, Resource, Rlimit, Signal, kill_process, prlimit};
+use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 use testkit::free_port;
 
@@ -240,13 +240,6 @@ impl Server {
         };
         let usage = parse(&read("stat")?, &read("status")?);
         usage.with_context(|| format!("parse {}/stat and status", folder.display()))
-    }
-
-    /// Limits the memory of the process, which crashes if it needs more, like a container.
-    pub fn limit_memory(&self, bytes: u64) -> Result<()> {
-        let limit = Rlimit { current: Some(bytes), maximum: Some(bytes) };
-        let limited = prlimit(Some(Pid::from_child(&self.child)), Resource::Data, limit);
-        limited.map(drop).context("limit a service's memory")
     }
 
     pub fn log_tail(&self) -> String {

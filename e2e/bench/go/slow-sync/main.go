@@ -3,8 +3,6 @@
 //	slow-sync DELAY PROGRAM [ARGUMENT...]   becomes the program, with the same process id
 //	slow-sync DELAY                         prints the seconds that are really added to a call
 //
-// If the variable SLOW_SYNC_ONLY is set, only files whose path contains its value are slow.
-//
 // A seccomp filter hands these two calls to a child process, which lets each continue after the delay. So it also works
 // for static programs, the child's CPU time is not the program's, and no other call is stopped. (strace --seccomp-bpf
 // stops every call of a thread until that thread makes a traced one.) Writes to files with O_SYNC or O_DSYNC are not
@@ -19,7 +17,6 @@ import (
 	"os/exec"
 	"runtime"
 	"slices"
-	"strings"
 	"syscall"
 	"time"
 	"unsafe"
@@ -128,22 +125,13 @@ func delayCalls(delay time.Duration) error {
 		go func() {
 			// Go's own timers may be a millisecond late.
 			left := unix.NsecToTimespec(delay.Nanoseconds())
-			for slow := isSlow(call); slow && errors.Is(unix.Nanosleep(&left, &left), unix.EINTR); {
+			for errors.Is(unix.Nanosleep(&left, &left), unix.EINTR) {
 			}
 			answer := response{id: call.id, flags: unix.SECCOMP_USER_NOTIF_FLAG_CONTINUE}
 			// This fails only if the caller was killed.
 			_ = control(unix.SECCOMP_IOCTL_NOTIF_SEND, unsafe.Pointer(&answer))
 		}()
 	}
-}
-
-func isSlow(call notification) bool {
-	only := os.Getenv("SLOW_SYNC_ONLY")
-	if only == "" {
-		return true
-	}
-	path, err := os.Readlink(fmt.Sprintf("/proc/%d/fd/%d", call.thread, call.file))
-	return err == nil && strings.Contains(path, only)
 }
 
 func control(request uintptr, argument unsafe.Pointer) error {

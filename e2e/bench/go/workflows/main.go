@@ -5,8 +5,7 @@
 //
 // Each of the callers starts a workflow, waits for its end, checks its result, and starts the next one until the time
 // is over. The sidecar answers the wait as soon as the workflow has ended; nothing polls. The answer has the number of
-// workflows, the time until the last one ended, and the median of their durations. With purge=true, each workflow is
-// purged after its end.
+// workflows, the time until the last one ended, and the median of their durations.
 //
 // With --first-after=10ms, the program instead runs one workflow so long after it has started the worker, prints its
 // duration in seconds, and ends.
@@ -122,7 +121,7 @@ func serve(client *workflow.Client, w http.ResponseWriter, r *http.Request) erro
 	if err != nil {
 		return err
 	}
-	result, err := runMany(r.Context(), client, callers, limit, r.FormValue("purge") == "true")
+	result, err := runMany(r.Context(), client, callers, limit)
 	if err != nil {
 		return err
 	}
@@ -130,7 +129,7 @@ func serve(client *workflow.Client, w http.ResponseWriter, r *http.Request) erro
 }
 
 // runMany runs at least one workflow for each caller. The first failure ends all of them.
-func runMany(ctx context.Context, client *workflow.Client, callers int, limit time.Duration, purge bool) (outcome, error) {
+func runMany(ctx context.Context, client *workflow.Client, callers int, limit time.Duration) (outcome, error) {
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
 	durations := make([][]time.Duration, callers)
@@ -140,7 +139,7 @@ func runMany(ctx context.Context, client *workflow.Client, callers int, limit ti
 		running.Go(func() {
 			for len(durations[caller]) == 0 || time.Since(started) < limit {
 				begin := time.Now()
-				if err := runOne(ctx, client, purge); err != nil {
+				if err := runOne(ctx, client); err != nil {
 					fail(err)
 					return
 				}
@@ -158,7 +157,7 @@ func runMany(ctx context.Context, client *workflow.Client, callers int, limit ti
 	return outcome{Workflows: len(all), Took: took.Seconds(), Median: all[len(all)/2].Seconds()}, nil
 }
 
-func runOne(ctx context.Context, client *workflow.Client, purge bool) error {
+func runOne(ctx context.Context, client *workflow.Client) error {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	id := rand.Text()
@@ -172,11 +171,6 @@ func runOne(ctx context.Context, client *workflow.Client, purge bool) error {
 	status, found, wanted := ended.String(), ended.Output.GetValue(), strconv.Quote(id+expected)
 	if status != "COMPLETED" || found != wanted {
 		return fmt.Errorf("the workflow %s is %s with the result %s, not COMPLETED with %s", id, status, found, wanted)
-	}
-	if purge {
-		if err := client.PurgeWorkflowState(ctx, id); err != nil {
-			return fmt.Errorf("purge the workflow %s: %w", id, err)
-		}
 	}
 	return nil
 }

@@ -5,8 +5,6 @@ use super::scenarios::Outcome;
 /// Results of all scenarios with the sidecar of one release.
 #[derive(Debug)]
 pub struct Measurement {
-    /// `ours` or `upstream`.
-    pub placement: &'static str,
     pub sidecar: &'static str,
     /// In the order of `Scenario::ALL`.
     pub outcomes: Vec<Outcome>,

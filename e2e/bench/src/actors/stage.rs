@@ -37,8 +37,7 @@ pub struct Load {
 }
 
 impl Load {
-    pub const BENCHMARK: Self = Self { rate: 15, turn_ms: 100 };
-    /// Keeps the actors as busy with fewer calls, so that two cores have time left for starting pods.
+    /// Keeps the actors busy with few calls, so that two cores have time left for starting pods.
     pub const TEST: Self = Self { rate: 5, turn_ms: 300 };
 }
 

@@ -34,7 +34,7 @@ const POLL: Duration = Duration::from_millis(200);
 pub fn compare(cluster: &Cluster, settings: &[Schedulers]) -> Result<()> {
     let application = Application::build()?;
     cluster.create_namespaces([NAMESPACE.into()])?;
-    cluster.create([pods::stored(0, NAMESPACE, true), state_store()])?;
+    cluster.create([pods::stored(0, NAMESPACE), state_store()])?;
     let pod = Pod::in_cluster(cluster, 0, NAMESPACE.into())?;
     for &schedulers in settings {
         let real = {

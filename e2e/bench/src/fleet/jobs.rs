@@ -21,8 +21,8 @@ use tokio::sync::Notify;
 use tokio::task::JoinSet;
 
 use super::pod::{Need, Pod, Served};
+use super::resources::USER_AGENT;
 use crate::grpc::{self, Answers};
-use crate::operator::sidecar::USER_AGENT;
 use crate::scheduler::sidecar::request;
 
 const WATCH_HOSTS: &str = "/dapr.proto.scheduler.v1.Scheduler/WatchHosts";

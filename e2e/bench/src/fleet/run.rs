@@ -13,10 +13,9 @@ use super::audit::AuditLog;
 use super::control_plane::{ControlPlane, SCHEDULER, SERVICES, Schedulers};
 use super::load::{Load, PATIENCE};
 use super::pod::{Need, Pod};
+use super::reviews::{Caller, review};
 use super::sidecar::certify;
 use crate::cost::closed_loop;
-use crate::injector::SMALL_POD;
-use crate::injector::load::{Caller, review};
 use crate::load::load_runtime;
 use crate::minimal_cluster::Cluster;
 use crate::server::Server;
@@ -171,6 +170,6 @@ fn lose_scheduler(plane: &mut ControlPlane, load: &mut Load) -> Result<f64> {
 }
 
 fn review_pods(plane: &ControlPlane, count: usize) -> Result<()> {
-    let (caller, review) = (Caller::new(plane.first("injector"))?, Bytes::from(review(SMALL_POD).to_string()));
+    let (caller, review) = (Caller::new(plane.first("injector"))?, Bytes::from(review().to_string()));
     load_runtime()?.block_on(closed_loop(count, |_| caller.clone().ask(review.clone()))).map(drop)
 }

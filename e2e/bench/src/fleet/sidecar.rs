@@ -18,7 +18,7 @@ use tokio::time::{sleep, timeout};
 
 use super::jobs::Jobs;
 use super::pod::{Addresses, Need, PER_NAMESPACE, Pod, Served};
-use crate::operator::sidecar::{Phase, USER_AGENT, list, open_streams};
+use super::resources::{Phase, USER_AGENT, list, open_streams};
 use crate::placement::protocol::Protocol;
 use crate::placement::sidecar::{Arrivals, Sidecars, Unlocked};
 use crate::sentry::load::{METHOD, REQUEST_LIMIT, request};
@@ -51,7 +51,7 @@ pub async fn certify(pod: &Pod, sentry: SocketAddr) -> Result<()> {
 async fn watch_resources(pod: Pod, operator: SocketAddr, tls: Arc<ClientConfig>) -> Infallible {
     let phase = Cell::new(Phase::Starting);
     let watch = async |mut requests| {
-        let streams = open_streams(&mut requests, &pod.namespace, drop).await?;
+        let streams = open_streams(&mut requests, &pod.namespace).await?;
         Ok(tokio::try_join!(streams, poll(requests, &pod.namespace, &phase))?.0)
     };
     pod.persist(&[operator], &tls, watch).await

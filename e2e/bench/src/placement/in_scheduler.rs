@@ -16,7 +16,7 @@ use super::joins::{Joined, Joining, SETTLE};
 use super::protocol::Protocol;
 use super::sidecar::{Arrivals, Sidecars};
 use crate::load::{APP_ID, NAMESPACE, load_runtime};
-use crate::scheduler::replicas::{COUNT, Replicas};
+use crate::scheduler::replicas::Replicas;
 use crate::server::ServerCommand;
 use crate::sides::{Programs, Side};
 
@@ -30,7 +30,7 @@ pub fn join(programs: &Programs, side: Side, window: &str, count: usize, arrival
     let window = format!("--placement-disseminate-coalesce-window={window}");
     let placing = |command: ServerCommand| command.flag("--placement-enabled=true").flag(&window);
     load_runtime()?.block_on(async {
-        let replicas = Replicas::start_with(programs, side, COUNT, placing).await?;
+        let replicas = Replicas::start_with(programs, side, placing).await?;
         let (addresses, mut job_streams) = (replicas.addresses(), JoinSet::new());
         for address in &addresses {
             job_streams.spawn(watch_jobs(address.clone()));

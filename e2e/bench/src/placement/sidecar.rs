@@ -20,9 +20,6 @@ use crate::grpc::{self, Answers};
 use crate::load::{APP_ID, NAMESPACE};
 use crate::{pods, tls};
 
-/// Number of actor types of a restless sidecar.
-const RESTLESS_TYPES: usize = 10;
-
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Arrivals {
     /// Each connects when the server has answered the one before.
@@ -46,7 +43,6 @@ pub struct Sidecars {
     actor_type: String,
     /// `None` for connections without TLS.
     tls: Option<Arc<ClientConfig>>,
-    is_restless: bool,
     /// Limits how many connect at the same time.
     turns: Semaphore,
     change: Notify,
@@ -63,7 +59,6 @@ impl Sidecars {
             app_id: APP_ID.into(),
             actor_type: "type".into(),
             tls: None,
-            is_restless: false,
             turns,
             change: Notify::new(),
         }
@@ -76,11 +71,6 @@ impl Sidecars {
     /// Those of another application, whose actor type has its name.
     pub fn of_app(self, namespace: &str, app_id: &str) -> Self {
         Self { namespace: namespace.into(), app_id: app_id.into(), actor_type: app_id.into(), ..self }
-    }
-
-    /// Their application is compromised: they report other actor types as fast as the server accepts them.
-    pub fn restless(self) -> Self {
-        Self { is_restless: true, ..self }
     }
 
     /// Lets the sidecar 0 add a second actor type, or remove it again.
@@ -118,7 +108,6 @@ impl Sidecars {
             let message = tokio::select! {
                 message = orders.next() => Some(message?.context("the server has ended the stream")?),
                 () = self.change.notified(), if number == 0 => None,
-                room = grpc::room(&mut outgoing), if self.is_restless => room.map(|()| None)?,
             };
             let Some(message) = message else {
                 reports.swap(0, 1);
@@ -138,11 +127,7 @@ impl Sidecars {
     }
 
     fn report(&self, number: usize, is_changed: bool) -> Bytes {
-        let types = match (self.is_restless, is_changed) {
-            (true, _) => (0..RESTLESS_TYPES).map(|index| format!("restless-{is_changed}-{index}")).collect(),
-            (false, true) => vec![self.actor_type.clone(), "other".into()],
-            (false, false) => vec![self.actor_type.clone()],
-        };
+        let types = [self.actor_type.clone()].into_iter().chain(is_changed.then(|| "other".into())).collect();
         let [.., a, b, c] = number.to_be_bytes();
         self.protocol.report(&self.namespace, &self.app_id, format!("10.{a}.{b}.{c}:50002"), types)
     }

@@ -36,21 +36,20 @@ pub struct Replicas {
 impl Replicas {
     /// Starts the replicas and waits until sidecars can use all of them.
     pub async fn start(programs: &Programs, side: Side) -> Result<Self> {
-        Self::start_with(programs, side, COUNT, |command| command).await
+        Self::start_with(programs, side, |command| command).await
     }
 
-    /// Like [`Self::start`], with any number of replicas and a change of each replica's command.
+    /// Like [`Self::start`], with a change of each replica's command.
     pub async fn start_with(
         programs: &Programs,
         side: Side,
-        count: usize,
         change: impl Fn(ServerCommand) -> ServerCommand,
     ) -> Result<Self> {
-        let commands = (0..count).map(|_| ServerCommand::new(programs.path(side, "scheduler")));
+        let commands = (0..COUNT).map(|_| ServerCommand::new(programs.path(side, "scheduler")));
         let commands = commands.collect::<Result<Vec<_>>>()?;
         let member = |(id, command): (usize, &ServerCommand)| format!("{id}=http://127.0.0.1:{}", command.ports.other);
         let members = commands.iter().enumerate().map(member).collect::<Vec<_>>().join(",");
-        let cli_ports: Vec<_> = (0..count).map(|_| free_port()).collect();
+        let cli_ports: Vec<_> = (0..COUNT).map(|_| free_port()).collect();
         let spawn = |(id, command): (usize, ServerCommand)| {
             let address = format!("127.0.0.1:{}", command.ports.grpc);
             let variables = variables_of("scheduler").iter().filter(|_| side == Side::Ours);
@@ -66,7 +65,7 @@ impl Replicas {
         // Each becomes ready only after it has found the others, so all of them are started first.
         replicas.servers.iter_mut().try_for_each(Server::wait_until_ready)?;
         for server in &replicas.servers {
-            wait_until_formed(server, count).await?;
+            wait_until_formed(server, COUNT).await?;
         }
         Ok(replicas)
     }
@@ -107,17 +106,6 @@ impl Replicas {
         size(&folder).with_context(|| format!("read the size of {}", folder.display()))
     }
 
-    /// The most changes of the leader that a replica has seen.
-    pub fn leader_changes(&self) -> Result<usize> {
-        let mut max = 0;
-        for server in &self.servers {
-            let page = http::get("127.0.0.1", server.ports.metrics, "/metrics")?.body;
-            let count = page.lines().find_map(|line| line.strip_prefix("etcd_server_leader_changes_seen_total "));
-            max = max.max(count.context("the changes of the leader have no metric")?.parse()?);
-        }
-        Ok(max)
-    }
-
     /// Kills the replica that leads the store.
     pub async fn kill_leader(&mut self) -> Result<()> {
         let leader = self.leader().await?;
@@ -145,21 +133,6 @@ impl Replicas {
         timeout(FORMED, ended).await.context("the stopped replica does not end").flatten()?;
         server.restart()?;
         wait_until_formed(server, count).await
-    }
-
-    /// Number of a follower, and the addresses of the other replicas.
-    pub async fn follower_and_others(&self) -> Result<(usize, Vec<String>)> {
-        let (follower, mut others) = ((self.leader().await? + 1) % self.servers.len(), self.addresses());
-        others.remove(follower);
-        Ok((follower, others))
-    }
-
-    /// Kills a replica, removes its files, and starts it again without waiting.
-    pub fn restart_without_files(&mut self, replica: usize) -> Result<()> {
-        let server = &mut self.servers[replica];
-        server.kill();
-        fs::remove_dir_all(server.path(DATA)).context("remove the files of a replica")?;
-        server.restart()
     }
 
     /// Seconds from `started` until each replica has been ready, or infinity after `limit`. Not for upstream's.

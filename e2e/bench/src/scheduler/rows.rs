@@ -2,13 +2,10 @@
 
 use super::backlog::Backlog;
 use super::deliveries::Deliveries;
-use super::many::{CATCH_UP, Many};
-use super::replicas::COUNT;
-use super::slow_disk::{SlowDisk, TREE_DELAY};
-use super::slow_tree::SlowTree;
+use super::many::Many;
+use super::slow_disk::SlowDisk;
 use super::stored::{PATIENCE, Restart, Stored};
-use super::workflows::{AT_ONCE, FirstWorkflows, STARTS, Soak, Workflows};
-use super::writes::RATE;
+use super::workflows::{AT_ONCE, FirstWorkflows, STARTS, Workflows};
 use crate::cost::Cost;
 use crate::report::{Report, Runs, Unit, grouped};
 use crate::server::Usage;
@@ -17,12 +14,10 @@ pub fn idle(report: &mut Report, runs: &Runs<Usage>) {
     report.add("idle memory of a replica", Unit::Bytes, runs.medians(|usage| usage.rss));
 }
 
-/// `single`: the runs with one replica.
-pub fn workflows(report: &mut Report, disk: Option<&SlowDisk>, runs: &Runs<Workflows>, single: &Runs<Workflows>) {
+pub fn workflows(report: &mut Report, disk: Option<&SlowDisk>, runs: &Runs<Workflows>) {
     let disk = disk.map_or("", |_| ", with a slow disk");
     let mut add = |title: &str, unit, pick: fn(&Workflows) -> f64| {
-        let [_, single] = single.medians(pick);
-        report.add_with_single(format!("{title}{disk}"), unit, runs.medians(pick), single);
+        report.add(format!("{title}{disk}"), unit, runs.medians(pick));
     };
     add("duration of one workflow", Unit::Seconds, |run| run.duration);
     add("CPU time for one workflow", Unit::Seconds, |run| run.cpu);
@@ -37,7 +32,7 @@ pub fn first_workflows(report: &mut Report, runs: &Runs<FirstWorkflows>) {
 
 /// `jobs`: the number of jobs of every second.
 pub fn deliveries(report: &mut Report, jobs: usize, sides: &[Deliveries; 2]) {
-    costs(report, "jobs delivered", "delivered job", sides.map(|side| side.always_due), None);
+    costs(report, "jobs delivered", "delivered job", sides.map(|side| side.always_due));
     report.add(format!("delay of {} jobs per second, p99", grouped(jobs)), Unit::Seconds, sides.map(|side| side.late));
 }
 
@@ -47,8 +42,8 @@ pub fn lost_leaders(report: &mut Report, sides: &[Deliveries; 2]) {
     report.add("the same when it is killed", Unit::Seconds, sides.map(|side| side.late_after_loss));
 }
 
-pub fn scheduled(report: &mut Report, sides: &[Stored; 2], single: &Stored) {
-    costs(report, "reminders stored", "stored reminder", sides.map(|side| side.cost), single.cost);
+pub fn scheduled(report: &mut Report, sides: &[Stored; 2]) {
+    costs(report, "reminders stored", "stored reminder", sides.map(|side| side.cost));
 }
 
 pub fn restart(report: &mut Report, sides: [Option<Restart>; 2]) {
@@ -61,22 +56,13 @@ pub fn restart(report: &mut Report, sides: [Option<Restart>; 2]) {
     report.add("disk per reminder", Unit::Bytes, figure(|side| side.disk));
 }
 
-pub fn many(report: &mut Report, count: usize, results: &Many) {
-    let mut add = |title: &str, unit, figure| report.add(title, unit, [None, figure]);
-    add(&format!("{RATE} writes per second to an empty store, p99"), Unit::Seconds, results.empty);
-    add(&format!("the same with {} reminders", grouped(count)), Unit::Seconds, results.full);
-    add("a follower that lost its disk catches up with them", Unit::SecondsWithin(CATCH_UP), results.catch_up);
-    add("writes meanwhile, p99", Unit::Seconds, results.catching_up);
-    add("these reminders imported per second", Unit::Count, results.import_rate);
-    add("memory of a replica with them", Unit::Bytes, results.rss);
-    add("peak memory of a replica with them", Unit::Bytes, results.peak);
-    restart(report, [None, results.restart]);
-}
-
-pub fn slow_tree(report: &mut Report, runs: &Runs<SlowTree>) {
-    let title = format!("{RATE} writes per second while an fsync of a checkpoint or merge takes {TREE_DELAY}, p99");
-    report.add(title, Unit::Seconds, runs.medians(|run| run.p99));
-    report.add("the slowest of these writes", Unit::Seconds, runs.medians(|run| run.slowest));
+pub fn many(report: &mut Report, count: usize, runs: &Runs<Many>) {
+    report.add(
+        format!("peak memory of a replica with {} reminders", grouped(count)),
+        Unit::Bytes,
+        runs.medians(|run| run.peak),
+    );
+    report.add("disk per reminder", Unit::Bytes, runs.medians(|run| run.disk));
 }
 
 /// `size`: that of the backlog in MiB.
@@ -95,20 +81,10 @@ pub fn backlog(report: &mut Report, size: usize, results: &Backlog) {
     }
 }
 
-pub fn soak(report: &mut Report, minutes: u32, runs: &Runs<Soak>) {
-    report.add(format!("workflows in {minutes} minutes"), Unit::Count, runs.medians(|run| run.workflows));
-    for replica in 0..COUNT {
-        for (third, name) in ["first", "second", "last"].into_iter().enumerate() {
-            let title = format!("memory of replica {replica} in the {name} third");
-            report.add(title, Unit::Bytes, runs.medians(|run| run.thirds[third][replica]));
-        }
-    }
-}
-
 /// `all` and `one`: what is counted, in the plural and in the singular.
-fn costs(report: &mut Report, all: &str, one: &str, sides: [Option<Cost>; 2], single: Option<Cost>) {
+fn costs(report: &mut Report, all: &str, one: &str, sides: [Option<Cost>; 2]) {
     let mut add = |title: String, unit, pick: fn(Cost) -> f64| {
-        report.add_with_single(title, unit, sides.map(|side| side.map(pick)), single.map(pick));
+        report.add(title, unit, sides.map(|side| side.map(pick)));
     };
     add(format!("{all} per second"), Unit::Count, |cost| cost.rate);
     add(format!("CPU time per {one}"), Unit::Seconds, |cost| cost.cpu);

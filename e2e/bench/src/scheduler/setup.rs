@@ -18,7 +18,7 @@ pub(super) const SCHEDULING: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Clone, Args)]
 pub struct Options {
-    /// Parts to measure, comma separated. Default: all but `soak`.
+    /// Parts to measure, comma separated. Default: all.
     #[arg(long, value_name = "PARTS", value_delimiter = ',')]
     pub only: Vec<Part>,
     /// Neither build nor measure upstream's scheduler, for example to profile ours.
@@ -27,7 +27,7 @@ pub struct Options {
     /// Duration of each measurement of workflows, and of jobs that are always due.
     #[arg(long, value_name = "SECONDS", default_value_t = 3)]
     pub busy_time: u64,
-    /// Duration of the load for lateness, and of each measurement of writes at a fixed rate.
+    /// Duration of the load for lateness.
     #[arg(long, value_name = "SECONDS", default_value_t = 10)]
     pub steady_time: u64,
     /// Largest number of reminders in each measurement of the part `scheduled`, which ends after 5 s.
@@ -42,9 +42,6 @@ pub struct Options {
     /// Duration of each sidecar in the part `backlog`.
     #[arg(long, value_name = "SECONDS", default_value_t = 30)]
     pub backlog_time: u64,
-    /// Duration of the part `soak`.
-    #[arg(long, value_name = "MINUTES", default_value_t = 30, value_parser = clap::value_parser!(u32).range(1..))]
-    pub soak_time: u32,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -63,28 +60,22 @@ pub enum Part {
     Scheduled,
     /// `deliveries` and then the loss of the leader; `scheduled` and then a restart of all replicas.
     Outages,
-    /// Writes with 250 ms added to each fsync of checkpoints and merges, without upstream.
-    SlowTree,
     /// Millions of reminders, without upstream.
     Many,
     /// Memory with a backlog of due jobs, without upstream.
     Backlog,
-    /// Memory during a long time of workflows, without upstream. Only runs if it is named.
-    Soak,
 }
 
 /// What all measurements need.
 pub(super) struct Setup<'a> {
     pub(super) programs: Programs,
     pub(super) repeat: usize,
-    /// Number of replicas for workflows and stored reminders.
-    pub(super) replicas: usize,
     pub(super) options: &'a Options,
 }
 
 impl Options {
     pub(super) fn has(&self, part: Part) -> bool {
-        (self.only.is_empty() && part != Part::Soak) || self.only.contains(&part)
+        self.only.is_empty() || self.only.contains(&part)
     }
 }
 

@@ -13,8 +13,6 @@ use crate::server::ServerCommand;
 
 /// Time that is added to each call, as Go writes it.
 const DELAY: &str = "2ms";
-/// The same for the files of the jobs alone.
-pub const TREE_DELAY: &str = "250ms";
 
 #[derive(Debug)]
 pub struct SlowDisk {
@@ -40,10 +38,5 @@ impl SlowDisk {
 
     pub fn apply(&self, command: ServerCommand) -> ServerCommand {
         command.launched_by(&self.launcher, DELAY)
-    }
-
-    /// Leaves the log as fast as it is.
-    pub fn apply_to_tree(&self, command: ServerCommand) -> ServerCommand {
-        command.launched_by(&self.launcher, TREE_DELAY).variable("SLOW_SYNC_ONLY", ".d/state/")
     }
 }

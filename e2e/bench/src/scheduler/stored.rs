@@ -55,7 +55,7 @@ pub struct Restart {
 /// Stores reminders in several runs. For the outages, it then kills all replicas.
 pub async fn schedule(setup: &Setup<'_>, side: Side, results: &mut Stored) -> Result<()> {
     say(format!("{}: storing reminders", side.name()));
-    let mut replicas = Replicas::start_with(&setup.programs, side, setup.replicas, |command| command).await?;
+    let mut replicas = Replicas::start(&setup.programs, side).await?;
     let empty = replicas.largest_usage()?;
     let sidecar = Sidecar::host(replicas.addresses()).await?;
     let mut costs = Vec::new();
@@ -69,7 +69,7 @@ pub async fn schedule(setup: &Setup<'_>, side: Side, results: &mut Stored) -> Re
         results.jobs += stored;
     }
     results.cost = Some(Cost::median(&costs));
-    if setup.options.has(Part::Outages) && setup.replicas > 1 {
+    if setup.options.has(Part::Outages) {
         say(format!("{}: killing all replicas", side.name()));
         results.restart = Some(restart(&mut replicas, empty, results.jobs).await?);
     }

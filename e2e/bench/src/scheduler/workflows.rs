@@ -13,7 +13,7 @@
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow};
 use programs::cache::Cache;
@@ -23,7 +23,7 @@ use programs::upstream::{Part, V1_18};
 use serde::Deserialize;
 use tokio::time::sleep;
 
-use super::replicas::{COUNT, Replicas};
+use super::replicas::Replicas;
 use super::setup::Setup;
 use super::slow_disk::SlowDisk;
 use crate::cost::Cost;
@@ -46,8 +46,6 @@ pub const STARTS: usize = 24;
 const DELAY_STEP_MICROS: usize = 500;
 /// A first workflow that takes this many seconds has waited until daprd gave up its call for a missing actor type.
 const STALLED: f64 = 1.5;
-/// Time between two samples of memory in a soak.
-const SAMPLE: Duration = Duration::from_secs(10);
 
 const STATE_STORE: &str = r#"
 apiVersion: dapr.io/v1alpha1
@@ -90,14 +88,6 @@ pub struct FirstWorkflows {
     pub duration: f64,
 }
 
-/// Results of a soak.
-#[derive(Debug, Clone, Copy)]
-pub struct Soak {
-    pub workflows: f64,
-    /// Median `VmRSS` of each replica in bytes, in each third of the time. The first has the warm-up.
-    pub thirds: [[f64; COUNT]; 3],
-}
-
 /// The programs that both sides share.
 #[derive(Debug)]
 pub struct Application {
@@ -124,7 +114,7 @@ impl Application {
         say(format!("{}: running workflows{}", side.name(), disk.map_or("", |_| " with a slow disk")));
         let placement = lead(ServerCommand::new(setup.programs.path(Side::Ours, "placement"))?)?;
         let on_disk = |command| disk.iter().fold(command, |command, disk| disk.apply(command));
-        let replicas = Replicas::start_with(&setup.programs, side, setup.replicas, on_disk).await?;
+        let replicas = Replicas::start_with(&setup.programs, side, on_disk).await?;
         let daprd = start_daprd(&self.daprd, NAMESPACE, &placement, &replicas)?;
         let worker = start_worker(&self.worker, &daprd)?;
         let results = compare(setup, &worker, &replicas).await;
@@ -154,33 +144,6 @@ impl Application {
         let stalled = times.iter().filter(|time| **time >= STALLED).count();
         Ok(FirstWorkflows { stalled: count_of(stalled as u64), duration: median(times) })
     }
-
-    /// Runs workflows for `time` with our replicas, and samples their memory.
-    pub(super) async fn soak(&self, setup: &Setup<'_>, time: Duration) -> Result<Soak> {
-        say(format!("{}: running workflows for {time:?}", Side::Ours.name()));
-        let placement = lead(ServerCommand::new(setup.programs.path(Side::Ours, "placement"))?)?;
-        let replicas = Replicas::start(&setup.programs, Side::Ours).await?;
-        let daprd = start_daprd(&self.daprd, NAMESPACE, &placement, &replicas)?;
-        let worker = start_worker(&self.worker, &daprd)?;
-        let results = sample_memory(&worker, &replicas, time).await;
-        results.map_err(|error| anyhow!("{error:#}\nend of the log of daprd:\n{}", daprd.log_tail()))
-    }
-}
-
-async fn sample_memory(worker: &Server, replicas: &Replicas, time: Duration) -> Result<Soak> {
-    run(worker, 1, Duration::ZERO).await?;
-    let path = format!("/run?at-once={AT_ONCE}&time={}ms&purge=true", SAMPLE.as_millis());
-    let (started, mut workflows, mut samples) = (Instant::now(), 0, Vec::new());
-    while started.elapsed() < time {
-        workflows += serde_json::from_str::<Outcome>(&worker.get(&path).await?)?.workflows;
-        samples.push(replicas.usages()?);
-    }
-    let third = samples.len().div_ceil(3);
-    let medians = |from: usize| -> [f64; COUNT] {
-        std::array::from_fn(|replica| median(samples[from..from + third].iter().map(|usages| usages[replica].rss)))
-    };
-    let last = samples.len() - third;
-    Ok(Soak { workflows: count_of(workflows as u64), thirds: [0, last / 2, last].map(medians) })
 }
 
 async fn compare(setup: &Setup<'_>, worker: &Server, replicas: &Replicas) -> Result<Workflows> {

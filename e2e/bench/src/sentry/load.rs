@@ -1,6 +1,5 @@
 //! Clients that request certificates.
 
-use std::cell::Cell;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,11 +8,9 @@ use identity::client::{Connector, endpoint};
 use proto::sentry::v1::SignCertificateRequest;
 use proto::sentry::v1::ca_client::CaClient;
 use rcgen::{CertificateParams, DistinguishedName, KeyPair, PKCS_ED25519};
-use tokio::time::timeout;
 use tonic::transport::{Channel, Endpoint};
 
 use crate::cost::CALLERS;
-use crate::pace::{Latency, calls_for};
 use crate::server::Server;
 use crate::{pods, tls};
 
@@ -67,15 +64,5 @@ impl Load {
     pub async fn sign(self, number: usize) -> Result<()> {
         let connection = self.endpoint.connect_with_connector(self.connector.clone()).await;
         self.sign_on(&[connection.context("connect to sentry")?], number).await
-    }
-
-    /// Starts `rate` requests per second for `time`, on new connections.
-    pub async fn latency(&self, rate: u32, time: Duration) -> Result<Latency> {
-        let next = Cell::new(0);
-        let sign = || {
-            let signed = timeout(REQUEST_LIMIT, self.clone().sign(next.replace(next.get() + 1)));
-            async { signed.await? }
-        };
-        Ok(Latency::of(&calls_for(time, rate, sign).await?))
     }
 }

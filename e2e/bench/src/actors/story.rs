@@ -1,34 +1,12 @@
-//! Prints and records measurements of actors.
+//! Tells what happened in a scenario.
 
 use std::fmt::Write;
-use std::path::Path;
-
-use anyhow::{Context, Result};
 
 use super::calls::{Second, errors};
-use super::measurement::Measurement;
-use super::scenarios::{Outcome, Scenario};
+use super::scenarios::Outcome;
 
 /// How many overlaps and kinds of errors to print for each scenario.
 const SHOWN: usize = 3;
-
-/// Returns a Markdown table with the worst results of all measurements.
-pub fn print(all: &[Measurement]) -> String {
-    let mut out = String::from(
-        "| disturbance | failed calls | longest wait of one actor | overlapping calls |\n|---|--:|--:|--:|\n",
-    );
-    for scenario in Scenario::ALL {
-        let outcomes = all.iter().flat_map(|one| &one.outcomes).filter(|outcome| outcome.scenario == scenario);
-        let summaries: Vec<_> = outcomes.map(Outcome::summary).collect();
-        let totals = summaries.iter().map(|summary| summary.total);
-        let Some(Second { ok, failed, .. }) = totals.clone().max_by_key(|total| total.failed) else { continue };
-        let failed = if failed == 0 { "0".into() } else { format!("{failed} of {}", ok + failed) };
-        let wait = tenths(summaries.iter().map(|summary| summary.silence).max().unwrap_or(0));
-        let overlapping = totals.map(|total| total.overlapping).max().unwrap_or(0);
-        let _ = writeln!(out, "| {} | {failed} | {wait} s | {overlapping} |", scenario.name());
-    }
-    out
-}
 
 /// Nanoseconds as seconds with one decimal.
 fn tenths(nanoseconds: i64) -> String {
@@ -67,32 +45,10 @@ pub fn story(outcome: &Outcome) -> String {
     out
 }
 
-/// Writes a CSV file for each scenario, with one row for each second.
-pub fn record(measured: &Measurement, folder: &Path) -> Result<()> {
-    std::fs::create_dir_all(folder).with_context(|| format!("create {}", folder.display()))?;
-    for outcome in &measured.outcomes {
-        let name = format!("{}-{}-{:?}.csv", measured.placement, measured.sidecar, outcome.scenario);
-        let path = folder.join(name.to_lowercase());
-        std::fs::write(&path, csv(outcome)).with_context(|| format!("write {}", path.display()))?;
-    }
-    Ok(())
-}
-
-fn csv(outcome: &Outcome) -> String {
-    let mut out = String::from("second,ok,failed,slow,overlapping,events\n");
-    for (index, second) in outcome.seconds().into_iter().enumerate() {
-        let Second { ok, failed, slow, overlapping } = second;
-        let from = outcome.window.begin + i64::try_from(index).unwrap_or(i64::MAX).saturating_mul(1_000_000_000);
-        let happened = outcome.events.iter().filter(|(at, _)| (from..from + 1_000_000_000).contains(at));
-        let events: Vec<&str> = happened.map(|(_, what)| what.as_str()).collect();
-        let _ = writeln!(out, "{index},{ok},{failed},{slow},{overlapping},\"{}\"", events.join("; "));
-    }
-    out
-}
-
 #[cfg(test)]
 mod tests {
     use super::super::calls::{Call, Window};
+    use super::super::scenarios::Scenario;
     use super::super::turns::{Turn, overlaps};
     use super::*;
 
@@ -128,17 +84,6 @@ mod tests {
     }
 
     #[test]
-    fn a_row_has_the_worst_results_of_its_scenario() {
-        let calm = Outcome { calls: outcome().calls.split_off(2), overlaps: Vec::new(), ..outcome() };
-        let all =
-            [outcome(), calm].map(|one| Measurement { placement: "ours", sidecar: "1.18.3", outcomes: vec![one] });
-        assert_eq!(
-            print(&all).lines().skip(2).collect::<Vec<_>>(),
-            ["| placement's leader is killed | 1 of 3 | 2.3 s | 1 |"]
-        );
-    }
-
-    #[test]
     fn the_story_has_steps_bad_seconds_errors_and_overlaps() {
         let story = story(&outcome());
         let wanted = [
@@ -152,13 +97,6 @@ mod tests {
             assert!(line.contains(wanted), "{line} lacks {wanted}");
         }
         assert_eq!(story.lines().count(), wanted.len());
-    }
-
-    #[test]
-    fn the_file_has_each_second_with_its_steps() {
-        let text = csv(&outcome());
-        assert_eq!(text.lines().count(), 4);
-        assert_eq!(text.lines().nth(1), Some("0,1,0,0,1,\"killing the leader\""));
     }
 
     #[test]
