@@ -34,10 +34,10 @@ DIGESTS ?=
 
 RUNTIME := $(shell sed -n 's/^appVersion: //p' charts/dapr/Chart.yaml)
 CARGO_VERSION = $(shell sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)
-# `make fix` writes that version into these files. Those with `:!` name the reviewed patches, or a former release.
+# `make fix` writes that version into these files. Those with `:!` name the reviewed patches, or the last release.
 VERSIONED := README.md charts docs checks/chart/tests/chart/golden/arguments.json injector/tests/explain \
 	e2e/tests/installation/compat_documents.rs ':!charts/dapr/files/safe-sidecars.yaml' ':!docs/support.md' ':!docs/tests.md' \
-	':!docs/former-releases.md' ':!docs/compatibility'
+	':!docs/compatibility'
 WRITTEN := $(subst .,\.,$(RUNTIME))
 # Counts the releases of the chart for one version of the runtime: 1.19.2, 1.19.2+1, …
 REVISION ?=
@@ -121,13 +121,8 @@ affected: prerequisites ## List the tests that `make test test-compat RESUME=1` 
 	@$(E2E) test --list-affected --compat $(SELECTION)
 
 .PHONY: test-upgrades
-test-upgrades: prerequisites ## Only the upgrades from upstream's 1.17 to 1.19 and back, and from two former releases of this project
+test-upgrades: prerequisites ## Only the upgrades from upstream's 1.17 to 1.19 and back, and from the last release of this project
 	$(E2E) test --compat --only compat_upgrade
-
-.PHONY: bench-actors
-bench-actors: prerequisites ## Actors with real sidecars while placement is disturbed (long)
-	DAPRCP_PROFILE=$${DAPRCP_PROFILE:-cluster} $(E2E) up
-	$(E2E) actors
 
 .PHONY: sim
 sim: ## Placement's simulation: make sim SEEDS=100000; SIM_SEED=n replays one seed
@@ -157,27 +152,19 @@ robustness: prerequisites ## The real scheduler and placement under overlapping 
 		-minutes $(MINUTES) -seeds '$(REPLAY)' -only '$(ONLY)' -parallel $(PARALLEL)
 
 .PHONY: bench
-bench: bench-placement bench-sentry bench-operator bench-injector bench-scheduler ## The benchmarks of the five services
+bench: bench-placement bench-sentry bench-scheduler ## The benchmarks of single services
 
 .PHONY: bench-fleet
 bench-fleet: ## The whole control plane beside upstream's, with up to 3,000 sidecars; draws docs/memory.svg (an hour)
 	$(BENCH) fleet --picture docs/memory.svg
 
 .PHONY: bench-placement
-bench-placement: ## Placement beside upstream's: time, CPU, memory; hostile neighbours (3 minutes)
+bench-placement: ## Placement beside upstream's: time, CPU, memory (3 minutes)
 	$(BENCH) placement
 
 .PHONY: bench-sentry
-bench-sentry: ## Sentry beside upstream's: CPU per certificate, latency, memory; hostile neighbours (5 minutes)
+bench-sentry: ## Sentry beside upstream's: CPU per certificate, memory (a minute)
 	$(BENCH) sentry
-
-.PHONY: bench-operator
-bench-operator: ## Operator beside upstream's: memory, latency, CPU, restart (6 minutes)
-	$(BENCH) operator
-
-.PHONY: bench-injector
-bench-injector: ## Injector beside upstream's: CPU per review, latency, memory; hostile neighbours (3 minutes)
-	$(BENCH) injector
 
 .PHONY: bench-scheduler
 bench-scheduler: ## Three schedulers beside upstream's: workflows, CPU per job, lateness, outages (8 minutes); then ten million reminders

@@ -33,7 +33,7 @@ jobs:
     steps:
       - uses: actions/checkout@08c6903cd8c0fde910a37f88322edcfb5dd907a8 # v5.0.0
         with:
-          # Tests build earlier releases, and read files that these wrote.
+          # Tests build the last release, and read its manual.
           fetch-depth: 0
           persist-credentials: false
       - uses: ./.github/actions/tools
@@ -47,13 +47,11 @@ jobs:
             target/cluster
           key: long-tests-${{ hashFiles('Cargo.*', 'rust-toolchain.toml', 'e2e/**/*.sum') }}
           restore-keys: long-tests-
-      # Each shard builds other programs of former releases, so each has its own cache of them.
       - uses: actions/cache@0057852bfaa89a56745cba8c7296529d2fc39830 # v4.3.0
         if: matrix.target == 'test-compat'
         with:
           path: ~/.cache/dapr-control-plane/former-control-plane-*
-          key: former-${{ strategy.job-index }}-${{ hashFiles('rust-toolchain.toml') }}-${{ hashFiles('e2e/programs/src/former.rs', 'e2e/tests/**/*.rs') }}
-          restore-keys: former-${{ strategy.job-index }}-${{ hashFiles('rust-toolchain.toml') }}-
+          key: former-${{ strategy.job-index }}-${{ hashFiles('rust-toolchain.toml', 'e2e/programs/src/former.rs') }}
       - name: Demand the chart's default sidecar
         if: github.event.schedule == '17 9 * * 0' || inputs.default-sidecar
         run: |

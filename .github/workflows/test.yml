@@ -16,7 +16,7 @@ jobs:
     steps:
       - uses: actions/checkout@08c6903cd8c0fde910a37f88322edcfb5dd907a8 # v5.0.0
         with:
-          # Tests build earlier releases, and read files that these wrote.
+          # Tests build the last release, and read its manual.
           fetch-depth: 0
           persist-credentials: false
       - uses: ./.github/actions/tools

@@ -31,8 +31,6 @@ pub enum Command {
     Test(suite::Options),
     /// Run the unit tests of all crates. Needs no cluster.
     Unit,
-    /// Measure actors in the running cluster while their hosts are scaled and placement is disturbed.
-    Actors(bench::actors::Options),
     /// Measure the services beside those of upstream. Needs no cluster, but a release build: `make bench`.
     Bench(Bench),
 }

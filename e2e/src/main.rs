@@ -4,8 +4,6 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 use clap::Parser;
-use cluster::Cluster;
-use cluster::lock::ClusterLock;
 use e2e::args::{Arguments, Command};
 use e2e::suite;
 use programs::progress;
@@ -21,10 +19,6 @@ fn run(command: Command) -> Result<bool> {
         Command::Cluster(command) => command.run(),
         Command::Test(_) => suite::start(),
         Command::Unit => suite::unit::run_alone(),
-        Command::Actors(options) => {
-            let _lock = ClusterLock::acquire()?;
-            bench::actors::run(&Cluster::current()?, &options).map(|()| true)
-        }
         Command::Bench(options) => bench::run(&options).map(|()| true),
     }
 }

@@ -56,7 +56,6 @@ pub use self::runner::TEST_VARIABLE;
 use self::snapshot::Snapshot;
 use self::test_bed::TestBed;
 use self::unit::PROGRAM;
-use crate::args::{self, Arguments};
 
 const SPARED: &str = "they would change the local cluster, which `make stop` removes";
 /// The time at which the build of the tests began, in nanoseconds since 1970. The program may lack a later change of a file.
@@ -76,15 +75,21 @@ fn build_time() -> Option<SystemTime> {
     Some(UNIX_EPOCH + Duration::from_nanos(std::env::var(BUILD_TIME_VARIABLE).ok()?.parse().ok()?))
 }
 
+/// The arguments with which [`start`] continues. `cargo test` passes others.
+#[derive(Parser)]
+enum Invocation {
+    Test(Options),
+}
+
 /// The `main` of that program.
 pub fn main(tests: &[Test]) -> ExitCode {
     progress::start();
-    let outcome = match (std::env::var(TEST_VARIABLE), Arguments::try_parse()) {
+    let outcome = match (std::env::var(TEST_VARIABLE), Invocation::try_parse()) {
         (Ok(name), _) => {
             let test = tests.iter().find(|test| test.name() == name).with_context(|| format!("no test is {name}"));
             test.and_then(test_bed::run_in_it).map(|()| true)
         }
-        (_, Ok(Arguments { command: args::Command::Test(options) })) => Call::new(tests, &options).and_then(Call::run),
+        (_, Ok(Invocation::Test(options))) => Call::new(tests, &options).and_then(Call::run),
         _ => {
             println!("{} tests were not run: `make e2e` and `make test-compat` provide what they need", tests.len());
             Ok(true)

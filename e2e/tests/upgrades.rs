@@ -1,4 +1,4 @@
-//! Upgrades from upstream and from former releases, their hooks, and the ways back.
+//! Upgrades from upstream and from the last release, their hooks, and the ways back.
 
 pub mod compat_hooks;
 pub mod compat_managed;

@@ -3,7 +3,7 @@
 //! | purpose | module | contents |
 //! |---|---|---|
 //! | built | `ours` | the services of this repository |
-//! | | `former` | the services of a former release |
+//! | | `former` | the services of the last release |
 //! | | `upstream` | Dapr's sidecar, scheduler and control plane; programs around packages of 1.19 |
 //! | | `samples`, `modules` | the sample applications; kind |
 //! | | `robustness` | the checker of `make robustness` |

@@ -27,8 +27,6 @@ type Options struct {
 	// Folders with that program. A replica takes the next one at each start.
 	Programs []string
 	Flags    []string
-	// The scheduler gets this setting as a variable, because former releases refuse the flag.
-	OneReplicaPerSidecar bool
 	// Placement keeps its Raft log in memory, and does not use its volume.
 	IsLogInMemory bool
 	// The folder for the replicas' logs.

@@ -61,9 +61,6 @@ func (r *Replica) program() string {
 func (r *Replica) command(ctx context.Context, arguments []string) *exec.Cmd {
 	command := r.Command(ctx, r.program(), arguments...)
 	command.Env = []string{"LD_PRELOAD=" + clockLibrary, "CLOCK_SHIFT_FILE=" + r.clockFile()}
-	if r.options.OneReplicaPerSidecar {
-		command.Env = append(command.Env, "DAPRCP_SCHEDULER_ONE_REPLICA_PER_SIDECAR=true")
-	}
 	return command
 }
 

@@ -123,7 +123,7 @@ func New(seed uint64) Plan {
 	return p
 }
 
-// ForTwoReleases returns a plan with many restarts, and only such faults as former releases survive.
+// ForTwoReleases returns a plan with many restarts, and only such faults as the last release survives too.
 func ForTwoReleases(seed uint64) Plan {
 	p, d := begin(seed, rollouts)
 	p.Episodes = []Episode{d.episode(rollouts), d.episode(rollouts)}

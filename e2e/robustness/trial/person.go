@@ -1,16 +1,14 @@
 package trial
 
 import (
-	"cmp"
 	"fmt"
 	"regexp"
-	"slices"
 	"strings"
 
 	"robustness/bed"
 )
 
-var advice = regexp.MustCompile("run `scheduler repair (--new-cluster[ a-z-]*)` on (r[0-9]|the replica with the best store)")
+var advice = regexp.MustCompile("run `scheduler repair (--new-cluster[ a-z-]*)` on r([0-9])")
 
 // isRepairedByPerson does what the product advises. That must make the cluster whole, with the jobs of the best store.
 func (t *trial) isRepairedByPerson() bool {
@@ -71,7 +69,7 @@ func (t *trial) followAdvice(reachable []*bed.Replica) (failure error) {
 func (t *trial) found(advised []string, reachable []*bed.Replica) (err error) {
 	for range reachable {
 		var output string
-		output, err = t.repair(t.founder(advised[2], reachable), strings.Fields(advised[1])...)
+		output, err = t.repair(t.replicas[advised[2][0]-'0'], strings.Fields(advised[1])...)
 		if advised = advice.FindStringSubmatch(bed.LastLine(output)); err == nil || advised == nil {
 			break
 		}
@@ -104,15 +102,4 @@ func (t *trial) repair(r *bed.Replica, flags ...string) (string, error) {
 		err = fmt.Errorf("scheduler repair %v on %s: %w: %s%s", flags, r, err, bed.LastLine(output), t.describe())
 	}
 	return output, err
-}
-
-// founder returns the named replica. Former releases name none, and get the least harmed one with the most jobs.
-func (t *trial) founder(name string, reachable []*bed.Replica) *bed.Replica {
-	if index := slices.IndexFunc(t.replicas, func(r *bed.Replica) bool { return r.Name == name }); index >= 0 {
-		return t.replicas[index]
-	}
-	stores := t.known().stores
-	return slices.MinFunc(reachable, func(a, b *bed.Replica) int {
-		return cmp.Or(cmp.Compare(stores[a.Index].harm, stores[b.Index].harm), len(jobsOf(b))-len(jobsOf(a)))
-	})
 }

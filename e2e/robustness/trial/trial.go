@@ -94,8 +94,10 @@ func start(p plan.Plan, programs []string, folder string) (*trial, error) {
 	first, most := cmp.Or(p.FirstReplicas, p.Replicas), max(p.FirstReplicas, p.Replicas)
 	options := bed.Options{Service: p.Service, Replicas: most, Absent: most - first, Prefix: "r", Programs: programs, Logs: folder}
 	if p.Service == "scheduler" {
-		options.Flags = []string{fmt.Sprint("--etcd-snapshot-count=", p.SnapshotCount)}
-		options.OneReplicaPerSidecar = p.HasOneReplicaPerSidecar
+		options.Flags = []string{
+			fmt.Sprint("--etcd-snapshot-count=", p.SnapshotCount),
+			fmt.Sprint("--one-replica-per-sidecar=", p.HasOneReplicaPerSidecar),
+		}
 	}
 	all := bed.Start(options)
 	t := newTrial(all[:p.Replicas], folder)

@@ -37,10 +37,8 @@ pub enum Program {
     Upstream119,
     UpstreamsCases,
     PlacementHost,
-    /// The chart and all services of a former release, by its commit.
-    Former(&'static str),
-    /// Only one of its services.
-    FormerService(&'static str, &'static str),
+    /// The chart and the services of the last release.
+    LastRelease,
     CargoInstalled,
     /// The released programs for the processor that this machine does not have, and qemu.
     OtherArchitecture,
@@ -57,7 +55,7 @@ pub enum Program {
     Robustness,
     /// The sidecars of all minor releases that it runs.
     ActorHosts,
-    /// OpenBao, cert-manager, a released sentry and an API server as plain programs.
+    /// OpenBao, cert-manager and an API server as plain programs.
     ExternalAuthorities,
     /// Python with Dapr's SDK.
     PythonSdk,
@@ -101,8 +99,7 @@ impl Program {
                 go(&[(&V1_19, Part::Suites), (&V1_18_SQLITE, Part::Daprd)])
             }
             Self::PlacementHost => go(&[(&V1_19, Part::PlacementHost)]),
-            Self::Former(commit) => former::build(cache, commit).map(drop),
-            Self::FormerService(commit, name) => former::build_only(cache, commit, &[name]).map(drop),
+            Self::LastRelease => former::build(cache).map(drop),
             Self::CargoInstalled => ours::cargo_installed(cache).map(drop),
             Self::OtherArchitecture => {
                 packages::ensure(packages::QEMU).and_then(|()| ours::build_release_for(OTHER_ARCHITECTURE)).map(drop)
@@ -124,7 +121,6 @@ impl Program {
                 ApiArtifacts::install(cache)?;
                 HELM.install(cache)?;
                 modules::cert_manager(cache)?;
-                former::build_only(cache, former::THIRD, &["sentry"])?;
                 backend_images::bao(cache).map(drop)
             }
             Self::PythonSdk => PythonApp::install(cache).map(drop),

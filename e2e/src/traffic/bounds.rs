@@ -95,15 +95,6 @@ promises! {
         ACTORS_OF_1_16 = 3 * 20_000 + 10_000,
             "An upgrade replaces placement, and sidecars of 1.16 try its old addresses.",
             "Their actors wait";
-        /// Outside of this code: a leader of 1.18.3 finds a new pod only by DNS, which is cached for 30 s.
-        SCHEDULER_UPGRADED = 30_000 + 10_000,
-            "You upgrade from an earlier release of this project.",
-            "Jobs wait, and new ones may be refused, for";
-        /// Outside of this code: a new replica is not ready until that leader has found it. A few calls may fail
-        /// whenever the next old replica stops.
-        ROLLOUT_PAUSES = 30_000,
-            "You upgrade from this project's 1.18.3.",
-            "New jobs may be refused in three periods. In between they are accepted while the rollout pauses, twice for";
         /// Outside of this code: upstream's scheduler lists deleted pods, a request waits 30 s at one, and daprd takes
         /// the next list only afterwards. That can happen with two lists in a row.
         SCHEDULER_EXCHANGED = 2 * 30_000 + 10_000, "You replace upstream's scheduler, or go back to it.", "Jobs wait";
@@ -167,12 +158,10 @@ pub enum Fault {
     OwnSchedulerSilent {
         has_dns: bool,
     },
-    /// An upgrade from an earlier release of this control plane, or to other values.
+    /// An upgrade from the last release, or to other values.
     UpgradedFromOurs,
-    /// The same, while placement goes from or to a single replica.
+    /// An upgrade from the last release, in which placement goes from or to a single replica.
     UpgradedAndResized,
-    /// An upgrade from this project's 1.18.3.
-    UpgradedFromFirst,
     /// An upgrade from upstream.
     Upgraded {
         with_1_17: bool,
@@ -193,8 +182,6 @@ pub struct Bounds {
     pub invocations_fail: Promise,
     pub actors_fail: Promise,
     pub new_jobs_fail: Promise,
-    /// The number of [`ROLLOUT_PAUSES`] without a failed call, which do not count for these times.
-    pub pauses: usize,
     /// For how long a sidecar runs no actors.
     pub actors: Promise,
     /// The same for 1.16.5, if that is longer.
@@ -213,7 +200,6 @@ const UNNOTICED: Bounds = Bounds {
     invocations_fail: NOTHING,
     actors_fail: NOTHING,
     new_jobs_fail: NOTHING,
-    pauses: 0,
     actors: NOTHING,
     oldest_actors: NOTHING,
     deliveries: NOTHING,
@@ -261,10 +247,9 @@ impl Fault {
                 Bounds { deliveries: OWN_SILENT, lists: NOTHING, ..with_all }
             }
             Self::UpgradedFromOurs => {
-                Bounds { actors: ACTORS_MOVE, oldest_actors: ACTORS_OF_1_16, ..without_jobs(SCHEDULER_UPGRADED) }
+                Bounds { actors: ACTORS_MOVE, oldest_actors: ACTORS_OF_1_16, ..without_jobs(LEADER_LOST) }
             }
             Self::UpgradedAndResized => Bounds { actors: ONLY_REPLICA, ..Self::UpgradedFromOurs.bounds() },
-            Self::UpgradedFromFirst => Bounds { pauses: 2, ..Self::UpgradedFromOurs.bounds() },
             Self::Upgraded { with_1_17 } => Bounds { actors: moving(with_1_17), ..exchanged },
             Self::RolledBack { scheduler_places } => {
                 let actors = if scheduler_places { UPSTREAMS_ETCD } else { UPSTREAMS_PLACEMENT };

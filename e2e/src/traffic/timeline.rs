@@ -7,9 +7,7 @@ use programs::progress::say;
 use serde::Deserialize;
 use time::OffsetDateTime;
 
-use super::bounds::{
-    ACKNOWLEDGED, ACTORS_MOVE, Bounds, Fault, NOTHING, Promise, RECONNECT, REQUESTS_WAIT, ROLLOUT_PAUSES,
-};
+use super::bounds::{ACKNOWLEDGED, ACTORS_MOVE, Bounds, Fault, NOTHING, Promise, RECONNECT, REQUESTS_WAIT};
 
 pub const ACTOR: &str = "actor";
 pub const NEW_JOB: &str = "new job";
@@ -189,14 +187,6 @@ impl Timeline {
     }
 }
 
-/// The time from the first of these sorted calls to the last, without a number of pauses in which none has begun.
-fn time_of_failures(failed: &[&Call], pauses: usize) -> i64 {
-    let mut gaps: Vec<_> = failed.windows(2).map(|pair| pair[1].at - pair[0].at).collect();
-    gaps.sort_unstable();
-    let paused: i64 = gaps.iter().rev().take(pauses).map(|gap| ROLLOUT_PAUSES.ms.min(*gap)).sum();
-    gaps.iter().sum::<i64>() - paused
-}
-
 fn judge_calls(event: &Event, kind: &str, calls: &[&Call]) -> Vec<VerdictLine> {
     let bounds = event.fault.bounds();
     let (fail, wait) = match kind {
@@ -215,7 +205,7 @@ fn judge_calls(event: &Event, kind: &str, calls: &[&Call]) -> Vec<VerdictLine> {
     failed.retain(|call| !event.has_no_space_for(call));
     failed.sort_by_key(|call| call.at);
     let failures = failed.first().zip(failed.last()).map(|(first, last)| {
-        let is_brief = time_of_failures(&failed, bounds.pauses) < fail.ms && last.at <= event.until + fail.ms;
+        let is_brief = last.at - first.at < fail.ms && last.at <= event.until + fail.ms;
         let (from, to, error) = (first.at - event.from, last.at - event.from, last.error.as_deref().unwrap_or(""));
         let seen = format!("{} {kind} calls failed from {from} to {to} ms, the last with {error:.400}", failed.len());
         (seen, (!is_brief || first.at + first.took < event.from).then_some(fail))
@@ -263,22 +253,6 @@ mod tests {
             let call = Call { at, took: 5, error: Some("refused".into()) };
             assert_eq!(allows(fault, kind, call), is_allowed, "{fault:?}, {kind} at {at}");
         }
-    }
-
-    #[test]
-    fn only_two_pauses_of_the_first_releases_rollout_do_not_count_as_failing() {
-        let allows = |fault, seconds: &[i64]| {
-            let mut timeline = timeline(fault);
-            timeline.events[0].until = 140_000;
-            let troubled = seconds.iter().map(|at| Call { at: at * 1_000, took: 5, error: Some("refused".into()) });
-            let tally = Tally { calls: 200, troubled: troubled.collect(), ..Tally::default() };
-            timeline.calls.insert(NEW_JOB.into(), tally);
-            timeline.judge().is_ok()
-        };
-        assert!(allows(Fault::UpgradedFromFirst, &[20, 55, 90]));
-        assert!(!allows(Fault::UpgradedFromOurs, &[20, 55, 90]));
-        assert!(!allows(Fault::UpgradedFromFirst, &[20, 55, 90, 125]));
-        assert!(!allows(Fault::UpgradedFromFirst, &(20..63).collect::<Vec<_>>()));
     }
 
     #[test]

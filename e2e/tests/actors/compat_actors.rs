@@ -18,9 +18,6 @@ e2e::tests! {
 
 async fn no_actor_has_two_owners_while_hosts_are_scaled_and_placement_is_disturbed() -> Result<()> {
     let measured = measure(&Cluster::current()?, &RELEASES, Load::TEST).await?;
-    for one in &measured {
-        println!("{}", one.print());
-    }
     measured.iter().try_for_each(Measurement::check)?;
     let timelines = measured.iter().flat_map(|one| one.outcomes.iter().map(|it| timeline(one.sidecar, it)));
     let broken: Vec<_> = timelines.filter_map(|timeline| Some(timeline.judge().err()?.to_string())).collect();

@@ -33,7 +33,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 
 e2e::tests! {
-    EMPTY_CLUSTER.with(&[Former(former::FIRST), Helm4]).about(SIDECARS_PEERS).reading(&[README, TUTORIAL]) => [
+    EMPTY_CLUSTER.with(&[LastRelease, Helm4]).about(SIDECARS_PEERS).reading(&[README, TUTORIAL]) => [
         the_readme_leads_from_a_release_to_an_application_and_through_an_upgrade,
     ],
     EMPTY_CLUSTER.about(&[Plugin]).reading(&[README]) => [the_static_manifest_installs_the_control_plane],
@@ -69,7 +69,9 @@ async fn the_readme_leads_from_a_release_to_an_application_and_through_an_upgrad
         terminal.follow_readme()?;
         cluster::reset::remove_dapr(cluster)?;
 
-        let (built, values) = (former::build(&Cache::of_user()?, former::FIRST)?, values_file(&json!({}))?);
+        // While the version is unchanged, its images would have the current names, and no pod would be replaced.
+        let values = values_file(&json!({ "global": { "controlPlane": { "tag": former::COMMIT } } }))?;
+        let built = former::build(&Cache::of_user()?)?;
         let values = vec![values.path().to_owned()];
         change_control_plane(Up { chart: Some(built.join("chart")), binaries: Some(built), values, ..Up::default() })
             .await?;

@@ -15,7 +15,7 @@ e2e::tests! {
     ],
 }
 
-/// Each story once, and further slow elections and restores, also of placement. Release 76402e02 fails most from 10 on.
+/// Each story once, and further slow elections and restores, also of placement.
 const SEEDS: &str = "0..15,27,55,72";
 
 /// Long calls, reminders and deactivations with each release of the sidecar, in placement and in the scheduler, and

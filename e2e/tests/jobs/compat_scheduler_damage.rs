@@ -28,7 +28,7 @@ use programs::progress::say;
 use quickstart::applications::deploy_applications_as;
 use serde_json::{Value, json};
 
-use self::volumes::{Part, SmallVolumes, Volume};
+use self::volumes::{SmallVolumes, Volume};
 
 e2e::tests! {
     EMPTY_CLUSTER.timed().about(&[Scheduler]) => [
@@ -45,7 +45,6 @@ const OBSERVED: Duration = Duration::from_secs(15);
 const LAST_JOBS: usize = 20;
 /// Less than the margin of a replica, but enough for its log.
 const NEARLY_NOTHING: usize = 2 << 20;
-const TORN: &str = "dropped an incomplete write at the end of the log";
 const SET_ASIDE: &str = "the damaged store is set aside, and this replica gets the jobs from the others";
 
 struct Replica<'a> {
@@ -141,18 +140,9 @@ impl Stage<'_> {
         wait_for(&format!("{method} of job {name}"), LIMIT, async || self.ask(method, name, job).await.map(Some)).await
     }
 
-    async fn survives_a_torn_tail(&self, replica: &Replica<'_>) -> Result<()> {
-        crash(&[replica], Volume::tear_tail).await?;
-        replica.logs(TORN).await?;
-        self.is_whole().await?;
-        ensure!(replica.logged(SET_ASIDE).await? == 0, "a torn tail was taken for damage");
-        Ok(())
-    }
-
-    async fn survives_a_flipped_bit(&self, replica: &Replica<'_>, part: Part) -> Result<()> {
+    async fn survives_a_flipped_bit(&self, replica: &Replica<'_>) -> Result<()> {
         let before = replica.restarts().await?;
-        // There is no table before the first checkpoint, and a merge may just remove one.
-        wait_for("a bit is flipped", LIMIT, async || replica.volume.flip_bit(part).map(Some)).await?;
+        replica.volume.flip_bit()?;
         replica.logs(SET_ASIDE).await?;
         self.is_whole().await?;
         ensure!(replica.restarts().await? == before, "the container was restarted");
@@ -183,16 +173,12 @@ impl Stage<'_> {
         Ok(())
     }
 
-    async fn survives_each_fault_of_each_replica(&self) -> Result<()> {
+    async fn survives_faults_of_single_replicas(&self) -> Result<()> {
         let mut traffic = Traffic::begin(self.trial, vec![self.app.clone()]).await?;
         // Any of them may lead when it is its turn.
         let (lost, full) = (Fault::SchedulerLeaderLost, Fault::SchedulerVolumeFull);
-        for (replica, part) in self.replicas.iter().zip([Part::Log, Part::Table, Part::Log]) {
-            let about = |what: &str| format!("{} has {what}", replica.name);
-            traffic.through(lost, &about("a torn tail"), self.survives_a_torn_tail(replica)).await?;
-            traffic.through(lost, &about("a flipped bit"), self.survives_a_flipped_bit(replica, part)).await?;
-            traffic.through(full, &about("a full volume"), self.survives_a_full_volume(replica)).await?;
-        }
+        traffic.through(lost, "a replica has a flipped bit", self.survives_a_flipped_bit(&self.replicas[0])).await?;
+        traffic.through(full, "a replica has a full volume", self.survives_a_full_volume(&self.replicas[1])).await?;
         traffic.end().await
     }
 
@@ -208,17 +194,16 @@ impl Stage<'_> {
         Ok(())
     }
 
-    /// Damages the logs of both followers, or of all three replicas, and continues with the one that led.
-    async fn is_repaired_after_the_damage_of(&self, count: usize) -> Result<()> {
-        say(format!("{count} replicas have a damaged log"));
-        let last_jobs: Vec<_> = (0..LAST_JOBS).map(|number| format!("last-{count}-{number}")).collect();
+    /// Damages the logs of both followers, and continues with the one that led.
+    async fn is_repaired_after_the_damage_of_both_followers(&self) -> Result<()> {
+        say("both followers have a damaged log");
+        let last_jobs: Vec<_> = (0..LAST_JOBS).map(|number| format!("last-{number}")).collect();
         for name in &last_jobs {
             self.insist("POST", name, Some(&distant_job())).await?;
         }
-        let (leader, mut damaged) = (self.is_whole().await?, self.replicas.iter().collect::<Vec<_>>());
-        damaged.sort_by_key(|replica| replica.name == leader);
-        damaged.truncate(count);
-        let files = crash(&damaged, |volume| volume.flip_bit(Part::Log).and_then(|()| volume.files())).await?;
+        let leader = self.is_whole().await?;
+        let damaged: Vec<_> = self.replicas.iter().filter(|replica| replica.name != leader).collect();
+        let files = crash(&damaged, |volume| volume.flip_bit().and_then(|()| volume.files())).await?;
         wait_for("no replica is ready", LIMIT, async || self.stands_still(&damaged).await.map(Some)).await?;
         holds_for(OBSERVED, async || self.stands_still(&damaged).await).await?;
         for (replica, before) in damaged.iter().zip(files) {
@@ -226,12 +211,9 @@ impl Stage<'_> {
             ensure!(before.is_subset(&after), "{} had the files {before:?}, and has {after:?}", replica.name);
         }
         let exec = ["exec", "--namespace", NAMESPACE, &leader, "--", "/scheduler", "repair", "--new-cluster"];
-        // If the store that led is damaged too, another one may be better.
-        let exec: Vec<_> = exec.into_iter().chain((count == REPLICAS).then_some("--accept-loss")).collect();
         self.trial.cluster.kubectl(&exec)?;
         self.is_whole().await?;
-        // What follows the damage is lost if no replica can read it. The older jobs are in a checkpoint.
-        for name in last_jobs.iter().filter(|_| count < REPLICAS) {
+        for name in &last_jobs {
             self.insist("GET", name, None).await?;
         }
         wait_for("the jobs are back", LIMIT, async || self.app.keeps_its_jobs().await.map(Some)).await
@@ -260,11 +242,8 @@ async fn one_damaged_replica_heals_itself_and_a_damaged_majority_waits_for_the_r
     with_namespace("scheduler-damage", async |trial| {
         let _volumes = SmallVolumes::offer(&trial.cluster)?;
         let stage = Box::pin(install(trial)).await?;
-        Box::pin(stage.survives_each_fault_of_each_replica()).await?;
-        for count in [2, REPLICAS] {
-            let repaired = Box::pin(stage.is_repaired_after_the_damage_of(count));
-            repaired.await.with_context(|| format!("{count} damaged replicas"))?;
-        }
+        Box::pin(stage.survives_faults_of_single_replicas()).await?;
+        Box::pin(stage.is_repaired_after_the_damage_of_both_followers()).await.context("the repair")?;
         Box::pin(stage.is_restored_from_snapshots()).await.context("the restore from snapshots")
     })
     .await

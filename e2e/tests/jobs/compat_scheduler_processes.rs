@@ -23,11 +23,10 @@ use cluster::http::{self, Answer};
 use cluster::process::Suspended;
 use cluster::processes::{Program, TemporaryProcesses};
 use cluster::wait_for;
-use e2e::trial::holds_for;
 use programs::cache::Cache;
 use programs::progress::say;
+use programs::samples;
 use programs::upstream::{Part, V1_18, V1_18_3};
-use programs::{former, samples};
 use serde_json::{Value, json};
 use testkit::free_port;
 use tokio::net::{TcpListener, TcpSocket};
@@ -38,8 +37,8 @@ use self::at_least_once::{
     jobs_without_a_policy_outlast_a_restart_of_their_app,
 };
 use self::mixed::{
-    placement_of_the_second_release_is_upgraded_and_rolled_back_in_mixed_clusters,
-    schedulers_of_the_second_release_are_upgraded_and_rolled_back_under_load,
+    placement_of_the_last_release_is_upgraded_and_rolled_back_in_mixed_clusters,
+    schedulers_of_the_last_release_are_upgraded_and_rolled_back_under_load,
 };
 use self::python_sdk::the_python_sdk_runs_a_reminder_a_job_and_a_workflow;
 use self::turns::no_workflow_stands_still_after_its_sidecar_has_reconnected;
@@ -64,14 +63,11 @@ e2e::tests! {
     PROCESSES.with(&[Daprd]).timed().about(&[Scheduler]) => [
         a_pause_of_the_majority_hardly_delays_jobs_for_longer_and_repeats_no_running_job,
     ],
-    PROCESSES.with(&[Daprd, FormerService(former::FIRST, "scheduler")]).about(&[Scheduler]) => [
-        a_rollback_works_until_the_format_is_raised_and_then_harms_nothing,
+    PROCESSES.with(&[Daprd, LastRelease]).timed().about(&[Placement, Scheduler]) => [
+        schedulers_of_the_last_release_are_upgraded_and_rolled_back_under_load,
     ],
-    PROCESSES.with(&[Daprd, FormerService(former::SECOND, "scheduler")]).timed().about(&[Placement, Scheduler]) => [
-        schedulers_of_the_second_release_are_upgraded_and_rolled_back_under_load,
-    ],
-    PROCESSES.with(&[Daprd, FormerService(former::SECOND, "placement")]).timed().about(&[Placement]) => [
-        placement_of_the_second_release_is_upgraded_and_rolled_back_in_mixed_clusters,
+    PROCESSES.with(&[Daprd, LastRelease]).timed().about(&[Placement]) => [
+        placement_of_the_last_release_is_upgraded_and_rolled_back_in_mixed_clusters,
     ],
 }
 
@@ -89,7 +85,6 @@ const PAUSE: Duration = Duration::from_secs(4);
 const RECOVERY: Duration = Duration::from_secs(2);
 /// How long jobs are observed after each pause, and after the long ones.
 const OBSERVED: Duration = Duration::from_secs(10);
-const RAISE: &[&str] = &["--raise-format"];
 const CONFIGURATION: &str = "
 apiVersion: dapr.io/v1alpha1
 kind: Configuration
@@ -127,11 +122,11 @@ impl Inbox {
     }
 
     /// Jobs whose names begin with `long` run for [`LONG`]. Those that begin with `outage` fail for [`OUTAGE`] after
-    /// their first attempt.
+    /// their first attempt, and those that begin with `broken` always.
     async fn receive(self, job: String, bytes: usize) -> StatusCode {
         let at = Instant::now();
         self.all().entry(job.clone()).or_default().push(Delivery { at, bytes, is_finished: false });
-        if job.starts_with("outage") && self.of(&job)[0].at.elapsed() < OUTAGE {
+        if job.starts_with("broken") || (job.starts_with("outage") && self.of(&job)[0].at.elapsed() < OUTAGE) {
             return StatusCode::SERVICE_UNAVAILABLE;
         }
         if job.starts_with("long") {
@@ -268,14 +263,6 @@ impl Stage {
         wait_for(&format!("replica {id} is ready"), LIMIT, async || self.replicas[id].readiness().await.map(Some)).await
     }
 
-    async fn all_have_format_2(&self) -> Result<()> {
-        for id in 0..REPLICAS {
-            let is_raised = async || Ok((self.readiness(id).await?["format"] == 2).then_some(()));
-            wait_for(&format!("replica {id} has format 2"), LIMIT, is_raised).await?;
-        }
-        Ok(())
-    }
-
     fn sidecar(&self, daprd: &Path) -> Result<Program> {
         let (configuration, resources) = (self.path("configuration.yaml"), self.path("resources"));
         std::fs::write(&configuration, CONFIGURATION)?;
@@ -408,7 +395,6 @@ async fn no_job_is_acknowledged_before_its_fsync_has_returned() -> Result<()> {
     )?;
     std::fs::set_permissions(&script, std::fs::Permissions::from_mode(0o755))?;
     with_scheduler(folder.path(), async |stage| {
-        stage.all_have_format_2().await?;
         for number in 0..20 {
             let began = Instant::now();
             stage.schedule(&format!("durable-{number}"), &json!({ "dueTime": "1h", "data": "kept" })).await?;
@@ -457,62 +443,6 @@ async fn a_pause_of_the_majority_hardly_delays_jobs_for_longer_and_repeats_no_ru
         ensure!(disturbed.is_empty(), "these jobs were cancelled or repeated: {disturbed:?}");
         ensure!(beyond <= RECOVERY, "a job was {beyond:?} later than the pause was long, allowed {RECOVERY:?}");
         Ok(())
-    })
-    .await
-}
-
-/// Replaces a replica, stores one more job, and reads all earlier ones through each replica.
-async fn replace(stage: &Stage, id: usize, folder: &Path, flags: &[&str], jobs: &mut Vec<String>) -> Result<()> {
-    stage.processes.stop(&replica(id))?;
-    stage.start_replica(id, folder, flags)?;
-    stage.readiness(id).await?;
-    let name = format!("kept-{}", jobs.len());
-    let job = json!({ "dueTime": "1h", "data": name, "overwrite": true });
-    wait_for("a job is taken", LIMIT, async || stage.schedule(&name, &job).await.map(Some)).await?;
-    jobs.push(name);
-    // The sidecar asks the replicas in turn.
-    for name in jobs.iter().flat_map(|name| [name; REPLICAS]) {
-        let path = format!("v1.0-alpha1/jobs/{name}");
-        let job = wait_for("a job is read", LIMIT, async || stage.ask("GET", &path, String::new()).await.map(Some));
-        ensure!(job.await?.matches(name).count() == 2, "{name} lacks its data");
-    }
-    Ok(())
-}
-
-async fn keeps_format_1(stage: &Stage) -> Result<()> {
-    holds_for(OBSERVED, async || {
-        ensure!(stage.readiness(0).await?["format"] == 1, "the format was raised");
-        Ok(())
-    })
-    .await
-}
-
-async fn a_rollback_works_until_the_format_is_raised_and_then_harms_nothing() -> Result<()> {
-    let (old, new) =
-        (former::build_only(&Cache::of_user()?, former::FIRST, &["scheduler"])?, programs::ours::programs()?);
-    with_scheduler(&old, async |stage| {
-        let mut jobs = Vec::new();
-        // After the third step, a new replica leads.
-        for (id, release) in [(0, &new), (1, &new), (2, &old)] {
-            replace(stage, id, release, if release == &new { RAISE } else { &[] }, &mut jobs).await?;
-        }
-        keeps_format_1(stage).await.context("beside the former release")?;
-        for id in 0..REPLICAS {
-            replace(stage, id, &new, &[], &mut jobs).await?;
-        }
-        keeps_format_1(stage).await.context("without the flag")?;
-        for (release, flags) in [(&old, &[][..]), (&new, RAISE)] {
-            for id in 0..REPLICAS {
-                replace(stage, id, release, flags, &mut jobs).await?;
-            }
-        }
-        stage.all_have_format_2().await?;
-        stage.processes.stop(&replica(0))?;
-        stage.start_replica(0, &old, &[])?;
-        let has_ended = async || Ok((!stage.processes.is_alive(&replica(0))).then_some(()));
-        wait_for("the former release refuses the store", LIMIT, has_ended).await?;
-        say(format!("the former release said:\n{}", stage.processes.log_tail(&replica(0))));
-        replace(stage, 0, &new, &[], &mut jobs).await
     })
     .await
 }

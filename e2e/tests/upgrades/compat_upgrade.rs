@@ -57,10 +57,7 @@ e2e::tests! {
     EMPTY_CLUSTER.with(&[PlacementHost, Upstream119]).timed().about(SIDECARS_PEERS) => [
         upstreams_1_19_with_placement_in_its_scheduler_is_replaced_and_comes_back,
     ],
-    EMPTY_CLUSTER.with(&[AllSidecars, Former(former::FIRST)]).timed().about(SIDECARS_PEERS) => [
-        the_former_release_with_ha_is_replaced_under_load,
-    ],
-    EMPTY_CLUSTER.with(&[AllSidecars, Former(former::LATEST)]).timed().about(SERVICES) => [
+    EMPTY_CLUSTER.with(&[AllSidecars, LastRelease]).timed().about(SERVICES) => [
         the_latest_release_with_ha_is_replaced_under_load_and_comes_back,
         argo_cd_replaces_the_latest_release_under_load_and_goes_back,
     ],
@@ -89,8 +86,6 @@ const REFUSALS: [&str; 2] = [
 #[derive(Clone, Copy)]
 pub struct Installed {
     control_plane: ControlPlane,
-    /// That of the former release, with [`ControlPlane::Ours`].
-    commit: &'static str,
     ha: bool,
     scheduler_places: bool,
     /// Whether Argo CD applies the chart, so that there is no Helm release and no hook.
@@ -137,7 +132,7 @@ impl Change {
             let changed = stuck::run_unless_stuck(&mut helm, cluster, SYSTEM);
             return changed.and(installed.run_hook(cluster, "finish"));
         }
-        if installed.commit == former::LATEST {
+        if installed.is_last_release() {
             helm.arg(format!("--set=global.controlPlane.tag={VERSION}"));
         }
         if let Some(file) = sidecar_values() {
@@ -225,14 +220,6 @@ pub fn nothing_is_left(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// Fails unless placement and the hooks mean the same Services. The rollout after an upgrade shows that only by chance,
-/// because a replica also waits for any older sidecar that has dialled its own address.
-fn placement_has_noticed_the_diversion(cluster: &Cluster) -> Result<()> {
-    let log = cluster.kubectl(&["logs", "--namespace", SYSTEM, "--selector=app=dapr-placement-server", "--tail=-1"])?;
-    ensure!(log.contains("has diverted the headless Service"), "no replica of placement has noticed the diversion");
-    Ok(())
-}
-
 /// Upstream's CRD does not know the short forms.
 pub fn long_form(mut object: Value) -> Value {
     if object["kind"] == "Subscription"
@@ -250,11 +237,13 @@ pub fn long_form(mut object: Value) -> Value {
 
 impl Installed {
     pub const fn upstreams(control_plane: ControlPlane, ha: bool) -> Self {
-        Self { control_plane, commit: "", ha, scheduler_places: false, is_synced: false }
+        Self { control_plane, ha, scheduler_places: false, is_synced: false }
     }
 
-    const fn former(commit: &'static str) -> Self {
-        Self { commit, ..Self::upstreams(ControlPlane::Ours, true) }
+    const LAST_RELEASE: Self = Self::upstreams(ControlPlane::Ours, true);
+
+    fn is_last_release(self) -> bool {
+        self.control_plane == ControlPlane::Ours
     }
 
     pub fn values(self) -> Result<NamedTempFile> {
@@ -264,9 +253,9 @@ impl Installed {
             global["registry"] = "ghcr.io/dapr".into();
             global["tag"] = release.version.into();
         }
-        if self.commit == former::LATEST {
+        if self.is_last_release() {
             // While the version is unchanged, its images would have the current names, and no pod would be replaced.
-            global["controlPlane"] = json!({ "tag": self.commit });
+            global["controlPlane"] = json!({ "tag": former::COMMIT });
         }
         if self.scheduler_places {
             global["scheduler"] = json!({ "placement": { "enabled": true } });
@@ -277,7 +266,7 @@ impl Installed {
     /// The folder with its programs and its chart.
     fn built(self) -> Result<PathBuf> {
         let (cache, release) = (Cache::of_user()?, self.control_plane.release());
-        release.map_or_else(|| former::build(&cache, self.commit), |it| it.build(&cache, Part::ControlPlane))
+        release.map_or_else(|| former::build(&cache), |it| it.build(&cache, Part::ControlPlane))
     }
 
     async fn apply(self, options: Up) -> Result<()> {
@@ -293,7 +282,7 @@ impl Installed {
     /// Installs its chart and its CRDs.
     pub async fn install(self, values: &Path) -> Result<()> {
         let (release, built) = (self.control_plane.release(), self.built()?);
-        say(format!("installing {}, HA: {}", release.map_or(self.commit, |it| it.version), self.ha));
+        say(format!("installing {}, HA: {}", release.map_or(former::COMMIT, |it| it.version), self.ha));
         let options = Up {
             control_plane: self.control_plane,
             chart: Some(built.join("chart")),
@@ -312,7 +301,7 @@ impl Installed {
 
     /// Helm runs only the hooks of the chart to which it goes back, so the user runs these for upstream's.
     fn run_hook(self, cluster: &Cluster, step: &str) -> Result<()> {
-        if self.control_plane == ControlPlane::Ours {
+        if self.is_last_release() {
             return Ok(());
         }
         let mut plugin = Command::new(programs::ours::programs()?.join("kubectl-dapr"));
@@ -322,9 +311,8 @@ impl Installed {
     fn fault(self, change: Change) -> Fault {
         let with_1_17 = self.control_plane == ControlPlane::Upstream117;
         match change {
-            _ if self.commit == former::FIRST => Fault::UpgradedFromFirst,
-            _ if self.control_plane == ControlPlane::Ours && self.is_synced && !self.ha => Fault::UpgradedAndResized,
-            _ if self.control_plane == ControlPlane::Ours => Fault::UpgradedFromOurs,
+            _ if self.is_last_release() && self.is_synced && !self.ha => Fault::UpgradedAndResized,
+            _ if self.is_last_release() => Fault::UpgradedFromOurs,
             _ if self.is_synced => Fault::WithoutHooks { goes_back: change == Change::Rollback },
             Change::Rollback => Fault::RolledBack { scheduler_places: self.scheduler_places },
             Change::SchedulerPlaces(false) => Fault::UpgradedFromOurs,
@@ -340,8 +328,8 @@ impl Installed {
         let after = resources(trial)?;
         ensure!(after == before, "the resources were\n{before}\nand are\n{after}");
         hooks_have_cleaned_up(&trial.cluster).await?;
-        if self.commit == former::LATEST {
-            all_services_run(trial, (change == Change::Rollback).then_some(self.commit)).await?;
+        if self.is_last_release() {
+            all_services_run(trial, (change == Change::Rollback).then_some(former::COMMIT)).await?;
         }
         if change != Change::Rollback {
             has_the_defaults_of_an_upgrade(trial).await?;
@@ -353,7 +341,7 @@ impl Installed {
     async fn serves_applications_during(self, trial: &Trial, changes: &[Change], values: &Path) -> Result<()> {
         deploy_applications_as(&trial.access, None, long_form).await?;
         deploy_reloading(trial).await?;
-        let is_former = self.control_plane == ControlPlane::Ours;
+        let is_former = self.is_last_release();
         // Older sidecars may exit while upstream's scheduler is replaced, and workflows do not survive a rollback.
         let jobs = if is_former {
             try_join_all(RELEASES.map(|release| JobApp::with_actors(trial, release))).await?
@@ -362,18 +350,11 @@ impl Installed {
         };
         for &change in changes {
             self.changes_under_load(trial, change, values, &jobs).await.with_context(|| format!("{change:?}"))?;
-            if matches!(change, Change::ReuseValues | Change::Values) && !self.scheduler_places {
+            // The sidecars that upstream's 1.17 has injected know no lease.
+            let has_lease = !self.scheduler_places && self.control_plane != ControlPlane::Upstream117;
+            if matches!(change, Change::ReuseValues | Change::Values) && has_lease {
                 placement_grants_leases(trial, if self.ha || self.is_synced { 3 } else { 1 }).await?;
             }
-        }
-        if self.commit == former::FIRST {
-            placement_has_noticed_the_diversion(&trial.cluster)?;
-            // These pods know only the headless Service of placement. The first has daprd 1.16, which keeps the
-            // addresses of deleted pods: docs/limits.md#actors.
-            let mut traffic = Traffic::begin(trial, jobs[1..].to_vec()).await?;
-            let rollout = async { compat::restart(&trial.cluster, "statefulset/dapr-placement-server") };
-            traffic.through(Fault::PlacementChanged, "placement is rolled out under older pods", rollout).await?;
-            traffic.end().await?;
         }
         ensure!(test_blocks(&trial.access).await?, "a building block failed after the last change");
         compat::restart_applications(&trial.access, &trial.cluster).await
@@ -521,8 +502,8 @@ async fn disturbances(sidecars: &[Sidecar]) -> Result<Vec<Disturbances>> {
 async fn make_changes(trial: &Trial, installed: Installed, changes: &[Change]) -> Result<()> {
     let values = installed.values()?;
     installed.install(values.path()).await.context("install the chart before")?;
-    if installed.commit == former::LATEST {
-        all_services_run(trial, Some(installed.commit)).await?;
+    if installed.is_last_release() {
+        all_services_run(trial, Some(former::COMMIT)).await?;
     }
     if installed.control_plane == ControlPlane::Upstream {
         store_fields_of_1_19(trial).await?;
@@ -548,13 +529,8 @@ async fn the_scheduler_replaces_upstreams_placement_under_load_and_gives_actors_
     replace(Installed::upstreams(ControlPlane::Upstream118, false), &changes).await
 }
 
-/// `compat_scheduler_processes` tests the way back.
-async fn the_former_release_with_ha_is_replaced_under_load() -> Result<()> {
-    replace(Installed::former(former::FIRST), &[Change::ReuseValues]).await
-}
-
 async fn the_latest_release_with_ha_is_replaced_under_load_and_comes_back() -> Result<()> {
-    replace(Installed::former(former::LATEST), Change::AND_BACK).await
+    replace(Installed::LAST_RELEASE, Change::AND_BACK).await
 }
 
 async fn upstreams_1_19_with_ha_is_replaced_under_load_and_comes_back() -> Result<()> {
@@ -566,7 +542,7 @@ async fn upstreams_1_17_is_replaced_under_load_and_comes_back() -> Result<()> {
 }
 
 async fn argo_cd_replaces_the_latest_release_under_load_and_goes_back() -> Result<()> {
-    let installed = Installed { is_synced: true, ha: false, ..Installed::former(former::LATEST) };
+    let installed = Installed { is_synced: true, ha: false, ..Installed::LAST_RELEASE };
     replace(installed, Change::VALUES_AND_BACK).await
 }
 

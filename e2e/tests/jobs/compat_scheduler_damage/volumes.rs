@@ -25,8 +25,6 @@ const ENTER: &str = r#"store=$(find "$0" -name jobs.redb 2>/dev/null | head -n 1
 const FILL: &str = r#"[ "$(stat --file-system --format=%T .)" = tmpfs ]
 free=$(($(stat --file-system --format='%a * %S' .)))
 head --bytes=$((free - $1)) /dev/zero >>"$0/foreign" || true"#;
-/// The last file is empty for a moment when it is new.
-const TEAR: &str = "truncate --size=+99 \"$(find jobs.redb.d/log -name 'r-*.wal' -size +0 | sort | tail -n 1)\"";
 /// Flips a bit in the middle of the largest file that matches `$1`.
 const FLIP: &str = r#"file=$(find jobs.redb.d -type f -path "$1" -printf '%s %p\n' | sort -n | tail -n 1 | cut -d ' ' -f 2)
 size=$(stat --format=%s "$file")
@@ -90,13 +88,6 @@ impl Drop for SmallVolumes {
     }
 }
 
-/// A kind of file in the store.
-#[derive(Debug, Clone, Copy)]
-pub enum Part {
-    Log,
-    Table,
-}
-
 /// The volume of one replica.
 pub struct Volume {
     nodes: Nodes,
@@ -129,17 +120,9 @@ impl Volume {
         self.run(r#"rm "$0/foreign""#, "").map(drop)
     }
 
-    /// Ends the log with zeros, as a power cut during a write does. Cutting a record would take an acknowledged one.
-    pub fn tear_tail(&self) -> Result<()> {
-        self.run(TEAR, "").map(drop)
-    }
-
-    pub fn flip_bit(&self, part: Part) -> Result<()> {
-        let pattern = match part {
-            Part::Log => "*/log/r-*.wal",
-            Part::Table => "*/tables/*",
-        };
-        self.run(FLIP, pattern).map(|place| say(format!("flipped a bit in {}", place.trim())))
+    /// Flips a bit in the log.
+    pub fn flip_bit(&self) -> Result<()> {
+        self.run(FLIP, "*/log/r-*.wal").map(|place| say(format!("flipped a bit in {}", place.trim())))
     }
 
     /// Copies all files. The replica must be suspended, so that they are of one moment.

@@ -74,6 +74,7 @@ pub async fn every_missed_tick_arrives_after_a_sidecar_was_away() -> Result<()> 
         let job = json!({ "dueTime": "1s", "schedule": "@every 10ms", "ttl": "3s", "data": "often" });
         stage.schedule("often", &job).await?;
         let away = Suspended::suspend(vec![stage.processes.identity("daprd").context("the sidecar has ended")?])?;
+        // This is the outage, which outlasts all ticks of the job.
         sleep(Duration::from_secs(4)).await;
         drop(away);
         until_gone(stage, "often").await?;

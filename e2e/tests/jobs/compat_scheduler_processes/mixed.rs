@@ -1,4 +1,4 @@
-//! Replicas of the second release and of this one in one cluster, which is upgraded and rolled back replica by replica.
+//! Replicas of the last release and of this one in one cluster, which is upgraded and rolled back replica by replica.
 //!
 //! On the way, each release has two of the three replicas. Then one of those leads, the third loses its folder, and the
 //! leader is killed, so that the election needs a vote of each release.
@@ -195,7 +195,7 @@ impl<'a> Mixed<'a> {
         Ok(())
     }
 
-    /// Stores one job after the other.
+    /// Stores one job after the other, and jobs that always fail.
     async fn keep_storing(&self) -> Infallible {
         let mut number = 0_u64;
         loop {
@@ -203,12 +203,15 @@ impl<'a> Mixed<'a> {
             if self.stage.schedule(&name, &json!({ "dueTime": "24h", "data": name })).await.is_ok() {
                 self.jobs.borrow_mut().push(name);
             }
+            // The releases differ in how they repeat this job, and in whether its name is free again.
+            let failing = json!({ "dueTime": "0s", "data": "fails" });
+            drop(self.stage.schedule(&format!("broken-{}", number % 50), &failing).await);
             number += 1;
             sleep(PACE).await;
         }
     }
 
-    /// Fails unless the leader has each acknowledged job, and the store of each replica at least as many.
+    /// Fails unless the leader has each acknowledged job, and the stores of all replicas have the same jobs.
     async fn has_all_jobs(&self) -> Result<()> {
         let jobs = self.jobs.take();
         for name in &jobs {
@@ -217,11 +220,14 @@ impl<'a> Mixed<'a> {
             let job = wait_for("an acknowledged job is read", LIMIT, read).await?;
             ensure!(job.matches(name).count() == 2, "{name} lacks its data");
         }
+        // Without a sidecar, no job changes any more.
+        self.stage.processes.stop("daprd")?;
+        let mut backups = Vec::new();
         for id in 0..REPLICAS {
             self.stop(id).await?;
-            let (found, least) = (count_jobs(self.former, &store(self.stage, id))?, jobs.len() + LARGE_JOBS);
-            ensure!(found >= least, "replica {id} has {found} of {least} jobs");
+            backups.push(backup(self.former, &store(self.stage, id))?);
         }
+        ensure!(backups.iter().all(|backup| *backup == backups[0]), "the replicas have different jobs");
         say(format!("all {} acknowledged jobs are there", jobs.len()));
         Ok(())
     }
@@ -231,13 +237,11 @@ fn store(stage: &Stage, id: usize) -> PathBuf {
     stage.path(&replica(id)).join(format!("default-{id}/jobs.redb"))
 }
 
-/// Counts the jobs of a stopped replica with the scheduler in this folder.
-fn count_jobs(folder: &Path, store: &Path) -> Result<usize> {
+/// A backup of a stopped replica, made by the scheduler in this folder.
+fn backup(folder: &Path, store: &Path) -> Result<Vec<u8>> {
     let ended = Command::new(folder.join("scheduler")).args(["backup", "--store"]).arg(store).output()?;
-    let messages = String::from_utf8_lossy(&ended.stderr);
-    ensure!(ended.status.success(), "{messages}");
-    let (_, rest) = messages.split_once("jobs saved: ").with_context(|| format!("no count is in {messages}"))?;
-    Ok(rest.chars().take_while(char::is_ascii_digit).collect::<String>().parse()?)
+    ensure!(ended.status.success(), "{}", String::from_utf8_lossy(&ended.stderr));
+    Ok(ended.stdout)
 }
 
 /// Whether the log still has its first file. The name of a file is its offset.
@@ -248,7 +252,6 @@ fn has_whole_log(store: &Path) -> bool {
 /// Writes until no replica has the beginning of the log. Only a snapshot can then rebuild a replica.
 async fn outgrow_the_log(stage: &Stage) -> Result<()> {
     let whole_logs = || (0..REPLICAS).filter(|id| has_whole_log(&store(stage, *id))).count();
-    stage.all_have_format_2().await?;
     ensure!(whole_logs() == REPLICAS, "the first file of the log has another name");
     let job = json!({ "dueTime": "24h", "data": "x".repeat(MIB), "overwrite": true });
     for number in (0..LARGE_JOBS).cycle().take_while(|_| whole_logs() > 0) {
@@ -258,9 +261,8 @@ async fn outgrow_the_log(stage: &Stage) -> Result<()> {
     Ok(())
 }
 
-pub async fn schedulers_of_the_second_release_are_upgraded_and_rolled_back_under_load() -> Result<()> {
-    let (former, ours) =
-        (former::build_only(&Cache::of_user()?, former::SECOND, &["scheduler"])?, programs::ours::programs()?);
+pub async fn schedulers_of_the_last_release_are_upgraded_and_rolled_back_under_load() -> Result<()> {
+    let (former, ours) = (former::build(&Cache::of_user()?)?, programs::ours::programs()?);
     with_setup(Setup { scheduler: &former, flags: FLAGS, placement: &ours, placements: 1 }, async |stage| {
         timeout(LIMIT, outgrow_the_log(stage)).await.context("the log is not purged")??;
         stage.schedule("often", &json!({ "schedule": "@every 1s", "data": "often" })).await?;
@@ -275,9 +277,8 @@ pub async fn schedulers_of_the_second_release_are_upgraded_and_rolled_back_under
 }
 
 /// Its log stays too short for a snapshot.
-pub async fn placement_of_the_second_release_is_upgraded_and_rolled_back_in_mixed_clusters() -> Result<()> {
-    let (former, ours) =
-        (former::build_only(&Cache::of_user()?, former::SECOND, &["placement"])?, programs::ours::programs()?);
+pub async fn placement_of_the_last_release_is_upgraded_and_rolled_back_in_mixed_clusters() -> Result<()> {
+    let (former, ours) = (former::build(&Cache::of_user()?)?, programs::ours::programs()?);
     with_setup(Setup { scheduler: &ours, flags: &[], placement: &former, placements: REPLICAS }, async |stage| {
         let mixed = Mixed::new(stage, Service::Placement, &former);
         mixed.serves().await?;
