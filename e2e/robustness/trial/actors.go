@@ -2,6 +2,7 @@ package trial
 
 import (
 	"slices"
+	"strconv"
 	"time"
 
 	"robustness/actors"
@@ -42,10 +43,11 @@ func startControlPlane(p plan.Plan, programs []string, sidecars *actors.Options)
 	var flags []string
 	if p.Service == "scheduler" {
 		flags = []string{"--placement-enabled", "--placement-port=" + placementPort, "--placement-leader-address=" + bed.ServiceAddress}
+		flags = append(flags, "--one-replica-per-sidecar="+strconv.FormatBool(p.HasOneReplicaPerSidecar))
 	} else if !p.Fleet.HasClaims || p.Replicas == 1 {
 		options.IsLogInMemory, sidecars.ReplicasWithTable = true, p.Replicas/2+1
 	}
-	options.Flags, options.OneReplicaPerSidecar = slices.Concat(bed.MTLSFlags, flags), p.HasOneReplicaPerSidecar
+	options.Flags = slices.Concat(bed.MTLSFlags, flags)
 	t := newTrial(bed.Start(options), options.Logs)
 	bed.ServeAsService(t.replicas)
 	for _, r := range t.replicas {

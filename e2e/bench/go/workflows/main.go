@@ -64,7 +64,7 @@ func main() {
 	}
 	if *firstAfter > 0 {
 		time.Sleep(*firstAfter)
-		result, err := runMany(context.Background(), client, 1, 0, false)
+		result, err := runMany(context.Background(), client, 1, 0)
 		if err != nil {
 			log.Fatal(err)
 		}
