@@ -31,7 +31,9 @@ impl Invariant for NeverFalls {
                 for (_, ledgers) in cluster.ledgers() {
                     self.fold(&ledgers);
                 }
-                for leader in cluster.replicas.iter().flatten().filter(|p| p.leads() && cluster.decides(p.index)) {
+                // The followers can commit and apply an entry while their leader still waits for its own disk.
+                let is_current = |p: &&Process| cluster.decides(p.index) && !cluster.has_late_disk(p.index);
+                for leader in cluster.replicas.iter().flatten().filter(is_current).filter(|p| p.leads()) {
                     self.compare(leader)?;
                 }
             }

@@ -202,6 +202,10 @@ impl Cluster {
         self.acts(index) && !self.leaving.contains(&index)
     }
 
+    pub fn has_late_disk(&self, index: usize) -> bool {
+        self.disks[index].is_late()
+    }
+
     /// Whether the replica has not ended the stream.
     pub fn is_open(&self, stream: StreamId) -> bool {
         self.lines.get(&stream).is_some_and(|line| !line.ended && line.up.is_some())

@@ -129,6 +129,7 @@ impl Cluster {
         } else {
             sidecar.lose_stream();
         }
+        sidecar.drained_at = sidecar.drained_at.max(sidecar.calls.until);
         let drained = sidecar.calls.until.max(now + drain);
         let wait = between(self.roll(&[7, stream.seq]), ms(250), ms(750));
         self.schedule(drained + wait, Happening::Connect(who));
