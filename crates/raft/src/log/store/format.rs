@@ -117,6 +117,7 @@ impl Store {
                 self.shared.wal.get_or_init(|| wal);
             }
             self.shared.format.store(format, Ordering::Release);
+            tracing::info!(format, "the store has the current format from now on");
             Ok(())
         };
         raise().map_err(|e| self.failed(e))
