@@ -11,19 +11,13 @@ use serde_json::Value;
 
 use super::yaml;
 
-/// Max size of one file in MiB. It is checked before the file is parsed.
-pub const MAX_MIB: u64 = 64;
-
 /// Why the input of `analyze` could not be read, which makes the exit code 2. In the variants with fields, the first
 /// field is the name of the file.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// A file or folder cannot be read, for example because it is missing, access is denied, or it is not text.
+    /// A file or folder cannot be read, for example because it is missing, access is denied, or it is too large or not text.
     #[error("{0}: {1}")]
     Unreadable(String, io::Error),
-    /// The file exceeds the size limit, and was not parsed.
-    #[error("{0}: the file is larger than {MAX_MIB} MiB; split it")]
-    TooLarge(String),
     /// The YAML is invalid, or exceeds a limit of the parser such as the nesting depth.
     #[error("{0}:{1}")]
     Yaml(String, yaml::Error),
@@ -112,18 +106,10 @@ impl Parsed {
 
 pub fn file_text(path: &Path) -> Result<String, Error> {
     let file = File::open(path).map_err(|error| Error::Unreadable(name(path), error))?;
-    if file.metadata().is_ok_and(|metadata| metadata.len() > MAX_MIB << 20) {
-        return Err(Error::TooLarge(name(path)));
-    }
     text(&name(path), file)
 }
 
 /// Reads the text of `source`, up to the size limit.
 pub fn text(name: &str, source: impl Read) -> Result<String, Error> {
-    let mut limited = source.take((MAX_MIB << 20) + 1);
-    let text = literals::text_file::read(&mut limited);
-    if limited.limit() == 0 {
-        return Err(Error::TooLarge(name.to_owned()));
-    }
-    text.map_err(|error| Error::Unreadable(name.to_owned(), error))
+    literals::text_file::read(source).map_err(|error| Error::Unreadable(name.to_owned(), error))
 }

@@ -7,9 +7,10 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
+use literals::text_file::MAX_MIB;
 use tempfile::TempDir;
 
-use super::files::{self, MAX_MIB};
+use super::files;
 
 const MAX_MEMORY_MIB: u64 = 1024;
 /// How often the running program is checked against the limits.

@@ -7,9 +7,10 @@ use std::path::{Component, Path, PathBuf};
 use std::time::Instant;
 
 use anyhow::{Context as _, Result, anyhow, ensure};
+use literals::text_file::MAX_MIB;
 use rules::{Object, Origin, Positions};
 
-use super::files::{self, MAX_MIB, name};
+use super::files::{self, name};
 use super::program::Program;
 use crate::core::repository::kustomization::{self, FILE_NAMES};
 

@@ -30,12 +30,13 @@ fn every_form_gives_the_same_finding_at_its_own_line() {
     let merged = "apiVersion: v1\nkind: List\nbase: &base {type: state.redis, version: v1}\nitems:\n- apiVersion: dapr.io/v1alpha1
   kind: Component\n  metadata: {name: carts, labels: }\n  spec:\n    <<: *base\n    type: state.reddis\n    metadata: []\n";
     let utf16 = |text: String| text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>();
-    let forms: [(&str, Vec<u8>, u32); 12] = [
+    let forms: [(&str, Vec<u8>, u32); 13] = [
         ("plain", BLOCK.into(), 6),
         ("CRLF and BOM", format!("\u{feff}{}", BLOCK.replace('\n', "\r\n")).into(), 6),
         ("UTF-16", utf16(format!("\u{feff}{}", BLOCK.replace('\n', "\r\n"))), 6),
         ("other documents", format!("---\n# a comment\n---\n{other}\n--- # next\n{BLOCK}...\n---\ntext\n").into(), 11),
         ("joined files", format!("{other}\n---\n\u{feff}{BLOCK}").into(), 8),
+        ("joined with empty files", format!("\u{feff}\u{feff}{other}\n---\n\u{feff}\u{feff}{BLOCK}").into(), 8),
         ("null values", format!("{BLOCK}  initTimeout:\nscopes: ~\nauth: null").into(), 6),
         ("a repeated key", BLOCK.replace("spec:\n", "spec:\n  type: state.redis\n").into(), 7),
         ("JSON with tabs", format!("{:#}", component()).replace("  ", "\t").into(), 8),
@@ -87,7 +88,7 @@ fn what_cannot_be_read_is_named_with_its_line() {
         ),
         (BLOCK.replace("carts", "{{ .Release.Name }}-carts").into_bytes(), "render it first"),
         (BLOCK.replace("carts", "{{ .Release.Name }}").into_bytes(), "render it first"),
-        ([BLOCK.as_bytes(), b"# caf\xe9"].concat(), "stdin: stream did not contain valid UTF-8"),
+        ([BLOCK.as_bytes(), b"# caf\xe9"].concat(), "stdin: save it as UTF-8 text"),
         (b"a: &a [*a]".to_vec(), "stdin:1:8: an alias names no anchor"),
     ] {
         let run = analyze(&["-"], &text);

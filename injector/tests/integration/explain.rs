@@ -112,3 +112,9 @@ fn a_file_as_windows_saves_it_reads_like_a_clean_one() {
         assert_eq!(found, clean);
     }
 }
+
+#[test]
+fn an_endless_file_is_refused() {
+    let error = explain(&["-f", "/dev/zero"]).unwrap_err().to_string();
+    assert_eq!(error, "/dev/zero: the file is larger than 64 MiB; split it");
+}
