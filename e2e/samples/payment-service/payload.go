@@ -2,6 +2,7 @@ package main
 
 import (
 	"strings"
+	"time"
 
 	"github.com/dapr/durabletask-go/workflow"
 )
@@ -18,6 +19,12 @@ func carry(ctx *workflow.WorkflowContext) (any, error) {
 	}
 	err := ctx.CallActivity("measure", workflow.WithActivityInput(strings.Repeat("x", sent))).Await(&arrived)
 	return arrived, err
+}
+
+// ponder is like carry, but each of its turns takes 1.5 s, as in a busy app.
+func ponder(ctx *workflow.WorkflowContext) (any, error) {
+	time.Sleep(1500 * time.Millisecond)
+	return carry(ctx)
 }
 
 func measure(ctx workflow.ActivityContext) (any, error) {

@@ -50,6 +50,7 @@ func startSettling(ctx context.Context, seen *arrivals.Log) (*settling, error) {
 		registry.AddWorkflowN("instalments", payInstalments),
 		registry.AddActivityN("pay", pay(seen)),
 		registry.AddWorkflowN("carry", carry),
+		registry.AddWorkflowN("ponder", ponder),
 		registry.AddActivityN("measure", measure),
 		registry.AddWorkflowN("outsource", outsource),
 		addDeclined(registry),

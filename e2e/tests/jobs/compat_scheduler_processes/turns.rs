@@ -1,4 +1,6 @@
 //! Counts the workflows of daprd 1.18 that stand still after their turns were interrupted.
+//!
+//! The turns are slow, because daprd mistakes only an answer that comes after it has reconnected.
 
 use std::cell::{Cell, RefCell};
 use std::time::Duration;
@@ -14,7 +16,7 @@ use super::{LIMIT, REPLICAS, Stage, replica, scheduler_folder, with_stage};
 
 const RESTARTS: usize = 12;
 /// So many callers each start a workflow after each `PACE`.
-const CALLERS: usize = 4;
+const CALLERS: usize = 40;
 const PACE: Duration = Duration::from_millis(100);
 /// Workflows that are started between two restarts.
 const BETWEEN: usize = 100;
@@ -41,8 +43,9 @@ pub async fn no_workflow_stands_still_after_its_sidecar_has_reconnected() -> Res
         let start_workflows = async || {
             loop {
                 let number = last.replace(last.get() + 1);
+                let start = format!("v1.0/workflows/dapr/ponder/start?instanceID=ponder-{number}");
                 // Starts fail while there is no leader.
-                if stage.start_workflow(number).await.is_ok() {
+                if stage.ask("POST", &start, "1".into()).await.is_ok() {
                     RefCell::<Vec<_>>::borrow_mut(&started).push(number);
                 }
                 sleep(PACE).await;
@@ -56,7 +59,7 @@ pub async fn no_workflow_stands_still_after_its_sidecar_has_reconnected() -> Res
         let open = started;
         let completed = wait_for("all workflows complete", Duration::from_secs(30), async || {
             for number in open.take() {
-                let status = stage.ask("GET", &format!("v1.0/workflows/dapr/carry-{number}"), String::new()).await;
+                let status = stage.ask("GET", &format!("v1.0/workflows/dapr/ponder-{number}"), String::new()).await;
                 if !status.is_ok_and(|status| status.contains("COMPLETED")) {
                     open.borrow_mut().push(number);
                 }
