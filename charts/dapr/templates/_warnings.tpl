@@ -2,6 +2,10 @@
 {{- define "dapr.valueWarnings" -}}
 {{- $index := .Files.Get "files/values-index.json" | fromJson }}
 {{- $unknown := include "dapr.unknownKeys" (dict "values" (omit .Values "dapr") "known" $index.known "path" "") }}
+{{- /* `--reuse-values` keeps this default of the release 1.19.3, although the user never set it. */}}
+{{- if not (contains "+defaults." (toString .Values.valuesVersion)) }}
+{{- $unknown = replace "\ndapr_scheduler.raiseFormat" "" $unknown }}
+{{- end }}
 {{- with .Values.dapr }}
 {{- $unknown = print $unknown (include "dapr.unknownKeys" (dict "values" . "known" $index.known "path" "dapr.")) }}
 {{- end }}
