@@ -10,6 +10,7 @@ pub mod reload;
 pub mod resiliency;
 pub mod secrets;
 pub mod subscription;
+mod substitution;
 pub mod values;
 mod workload;
 
@@ -59,6 +60,7 @@ pub fn together<'a>(report: &mut Report<'a>, namespace: &Namespace<'a>, index: &
             component::known_type(report, namespace.has_pluggable_components);
             component::alone(report);
             component::together(report, namespace);
+            substitution::together(report, namespace);
             workload::declared_container(report);
         }
         Kind::Configuration => {

@@ -13,6 +13,13 @@ use crate::object::Object;
 const ADDRESSES: [&str; 9] =
     ["host", "hosts", "url", "brokers", "address", "addr", "endpoint", "endpoints", "connectionstring"];
 
+/// What daprd replaces in the value of every setting.
+pub const PLACEHOLDERS: [&str; 4] = ["{appID}", "{namespace}", "{podName}", "{uuid}"];
+
+pub fn has_placeholder(value: &str) -> bool {
+    PLACEHOLDERS.iter().any(|placeholder| value.contains(placeholder))
+}
+
 /// The last entry of `spec.metadata` with this name, ignoring case, or null if there is none.
 pub fn setting<'a>(component: &'a Object, name: &str) -> &'a Value {
     let mut entries = items(&component.spec()["metadata"]).iter().rev();

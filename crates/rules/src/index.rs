@@ -14,7 +14,7 @@ use self::oldest_sidecars::OldestSidecars;
 use self::policies::Policies;
 use self::topic_rights::TopicRights;
 use crate::app_workload::AppWorkload;
-use crate::component::{is_actor_store, setting};
+use crate::component::{has_placeholder, is_actor_store, setting};
 use crate::inventory::{Contents, Inventory};
 use crate::json::{scalar, text};
 use crate::kind::Kind;
@@ -182,7 +182,7 @@ impl<'a> Namespace<'a> {
                 let scopes: BTreeSet<&str> = object.scopes().iter().map(text).collect();
                 let is_fixed = |key: &&str| {
                     let value = text(&setting(object, key)["value"]);
-                    !value.is_empty() && !value.contains('{')
+                    !value.is_empty() && !has_placeholder(value)
                 };
                 let component = Component {
                     object,

@@ -142,7 +142,7 @@ rules! {
         "the entry has no effect", "write APP=TOPIC,TOPIC;APP=TOPIC with existing app IDs";
     1023 SHARED_CONSUMER Warning "Apps share a consumer group",
         "each message reaches only one of the apps", "remove the key, so that each app has its own group";
-    1024 CHANGING_CONSUMER Info "A consumer group changes at every start",
+    1024 CHANGING_CONSUMER Info "A consumer group or the place of keys changes with the pod",
         "each pod gets every message; after a restart it misses some or gets old ones again, depending on the broker",
         "unless that is meant, remove the key";
     1025 BROKEN_OUTBOX Error "An outbox is incomplete",
@@ -157,6 +157,8 @@ rules! {
     1031 LOOPBACK_ADDRESS Info "A component connects to its own pod",
         "the component cannot connect, unless its server or a proxy runs in each pod that gets it",
         "write the name of the server's Service";
+    1032 ODD_PLACEHOLDER Info "A placeholder does not do what it seems to",
+        "each app gets another value", "unless that is meant, write the name of the namespace";
 
     2001 MISSING_PUBSUB Error "The pub/sub of a Subscription does not exist for the app",
         "no message is delivered", "create the pub/sub in this namespace, with the app in its scopes";

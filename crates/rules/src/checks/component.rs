@@ -16,8 +16,8 @@ use crate::nearest::nearest;
 use crate::object::Object;
 use crate::report::{Draft, Report};
 use crate::rule::{
-    BAD_SCHEDULE, BAD_VALUE, BROKEN_OUTBOX, CHANGING_CONSUMER, CRON_ON_REPLICAS, DEFINED_TWICE, IGNORED_ERRORS,
-    KEY_PREFIX, MISSING_KEY, TOPIC_SCOPES, TWO_ACTOR_STORES, UNFIT_ACTOR_STORE, UNKNOWN_KEY, UNKNOWN_TYPE,
+    BAD_SCHEDULE, BAD_VALUE, BROKEN_OUTBOX, CRON_ON_REPLICAS, DEFINED_TWICE, IGNORED_ERRORS, KEY_PREFIX, MISSING_KEY,
+    TOPIC_SCOPES, TWO_ACTOR_STORES, UNFIT_ACTOR_STORE, UNKNOWN_KEY, UNKNOWN_TYPE,
 };
 use crate::severity::Severity;
 use crate::sidecar::annotations::COMPONENT_CONTAINER;
@@ -95,6 +95,7 @@ pub fn alone(report: &mut Report<'_>) {
         }
     }
     repeated_keys(report);
+    super::substitution::alone(report);
     if let Some(timeout) = spec["initTimeout"].as_str().filter(|time| !time.is_empty() && !is_duration(time)) {
         let draft = BAD_VALUE.at(&spec["initTimeout"], format!("{} is not a duration", quoted(timeout)));
         report.add(draft.effect("the default of 5s applies").fix("write a duration such as 30s"));
@@ -206,11 +207,6 @@ fn state(report: &mut Report<'_>) {
 
 fn pubsub(report: &mut Report<'_>) {
     let object = report.object;
-    for at in ["consumerID", "consumerGroup"].map(|key| &setting(object, key)["value"]) {
-        if text(at).contains("{uuid}") {
-            report.add(CHANGING_CONSUMER.at(at, "{uuid} is new at every start of a sidecar"));
-        }
-    }
     for (at, entry) in report.budget.clone().afford(topic_scopes(object)).filter(|(_, entry)| !entry.contains('=')) {
         report.add(TOPIC_SCOPES.at(at, format!("{} has no \"=\"", quoted(entry))));
     }

@@ -3,11 +3,9 @@
 
 use std::collections::BTreeSet;
 
-use crate::component::setting;
+use crate::component::{has_placeholder, setting};
 use crate::json::text;
 use crate::object::Object;
-
-const PLACEHOLDERS: [&str; 4] = ["{appID}", "{namespace}", "{podName}", "{uuid}"];
 
 /// The topics to which a pub/sub lets apps subscribe.
 pub struct TopicRights<'a> {
@@ -38,7 +36,7 @@ impl<'a> TopicRights<'a> {
         // daprd replaces placeholders such as {appID}, so a value with one is as unknown as one in a Secret.
         let known = |key| match setting(pubsub, key) {
             entry if entry["secretKeyRef"].is_object() || entry["envRef"].is_string() => None,
-            entry => Some(text(&entry["value"])).filter(|value| !PLACEHOLDERS.iter().any(|it| value.contains(it))),
+            entry => Some(text(&entry["value"])).filter(|value| !has_placeholder(value)),
         };
         let value = |key| known(key).unwrap_or_default();
         let topics = |list: &'a str| list.split(',').map(str::trim).filter(|topic| !topic.is_empty());

@@ -1,3 +1,4 @@
+## `{podName}` has the same effect, unless all apps that get the Component are StatefulSets.
 apiVersion: dapr.io/v1alpha1
 kind: Component
 metadata: {name: events}

@@ -1,5 +1,6 @@
 //! What the examples do not show: partial views, the other cases of a rule, and what must not be reported.
 
+mod substitution;
 mod topics;
 
 use rules::{Finding, Inventory, Kind, Origin, Positions, Severity};

@@ -35,6 +35,7 @@ put the value in quotes | . = "8080"
 remove or rename one of them | ..
 write one of these values | . = oldest
 write the name of the server's Service | . = valkey:6379
+unless that is meant, write the name of the namespace | . = valkey.shop.svc:6379
 create a Component "events" of a type pubsub.* | /- = {apiVersion: dapr.io/v1alpha1, kind: Component, metadata: {name: events}, spec: {type: pubsub.in-memory, version: v1, metadata: []}}
 join them into one, with routes.rules | /1 | /0/spec/routes/rules = [{match: event.data.audit, path: /audit}]
 keep one of the two forms | /0/spec/route
