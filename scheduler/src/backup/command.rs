@@ -64,6 +64,9 @@ pub struct Restore {
     /// Only verify the file and count its jobs, without a scheduler.
     #[arg(long)]
     check: bool,
+    /// Also write the verified file to standard output.
+    #[arg(long, requires = "check")]
+    print: bool,
     #[command(flatten)]
     connection: Connection,
 }
@@ -128,6 +131,14 @@ fn about<E: ToString>(path: &Path) -> impl Fn(E) -> BoxError {
     move |error| format!("{}: {}", path.display(), error.to_string()).into()
 }
 
+/// Prints the backups of a folder, because the container image has no other program that could.
+fn list(backups: &[PathBuf]) -> Result<(), BoxError> {
+    for kept in backups {
+        eprintln!("kept: {}, {} bytes", kept.display(), kept.metadata().map_err(about(kept))?.len());
+    }
+    Ok(())
+}
+
 impl Backup {
     async fn run(&self) -> Result<(), BoxError> {
         let is_standard = self.path.as_os_str() == STANDARD;
@@ -168,11 +179,7 @@ impl Backup {
         if let Some(keep) = self.keep {
             folder::prune(&path, keep).map_err(about(folder))?;
         }
-        // List the backups here, because the container image has no other program that could.
-        for kept in folder::all_dated(folder).map_err(about(folder))? {
-            eprintln!("kept: {}, {} bytes", kept.display(), kept.metadata().map_err(about(&kept))?.len());
-        }
-        Ok(())
+        list(&folder::all_dated(folder).map_err(about(folder))?)
     }
 
     async fn save(&self, output: File) -> Result<u64, BoxError> {
@@ -195,19 +202,24 @@ impl Backup {
 
 impl Restore {
     async fn run(&self) -> Result<(), BoxError> {
-        log_warnings()?;
         let mut input = self.open()?;
         let start = if input.metadata()?.is_file() { Some(input.stream_position()?) } else { None };
         if self.check || start.is_some() {
             let whole = input.try_clone()?;
             eprintln!("the backup is intact; jobs: {}", spawn_blocking(move || file::verify(whole)).await??);
         }
-        if self.check {
-            return Ok(());
-        }
         if let Some(start) = start {
             input.seek(SeekFrom::Start(start))?;
         }
+        if self.print {
+            start.ok_or("--print needs a file or a folder, and not a pipe")?;
+            let mut output = File::from(io::stdout().as_fd().try_clone_to_owned()?);
+            return Ok(spawn_blocking(move || io::copy(&mut input, &mut output)).await?.map(drop)?);
+        }
+        if self.check {
+            return Ok(());
+        }
+        log_warnings()?;
         let restored = self.connection.with_client(async |client| client.restore(input).await);
         let Restored { stored, existing } = restored.await?;
         eprintln!("jobs stored: {stored}, existing: {existing}");
@@ -227,6 +239,7 @@ impl Restore {
         if path.is_dir() {
             let backups = folder::all_dated(&path).map_err(about(&path))?;
             path = backups.last().ok_or("it has no dated backup").map_err(about(&path))?.clone();
+            list(&backups)?;
             eprintln!("the newest backup is {}", path.display());
             for fall in folder::describe_falls(&backups) {
                 eprintln!("warning: {fall}. If they were lost, restore that file too");

@@ -353,7 +353,11 @@ async fn a_folder_keeps_its_newest_backups_and_all_other_files() {
     assert_eq!([older, old, other], [dated(2002), dated(2003), "jobs-mine.backup".into()]);
     assert!(messages.contains(&format!("kept: {path}/{}, 3 bytes\n", dated(2002))), "{messages}");
     let (_, messages) = run(&["restore", "--check", path], &[]).await.expect("it is intact");
-    assert_eq!(messages, format!("the newest backup is {path}/{new}\nthe backup is intact; jobs: 22\n"));
+    assert!(messages.ends_with(&format!("the newest backup is {path}/{new}\nthe backup is intact; jobs: 22\n")));
+    let (printed, _) = run(&["restore", "--check", "--print", path], &[]).await.expect("it is intact");
+    assert_eq!(printed, fs::read(backups.path().join(new)).expect("a file"));
+    let damaged = format!("{path}/{}", dated(2002));
+    run(&["restore", "--check", "--print", &damaged], &[]).await.expect_err("it is no backup");
 }
 
 #[tokio::test]
