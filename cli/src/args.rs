@@ -125,10 +125,13 @@ pub enum Command {
         #[arg(long)]
         replace_jobs: bool,
         /// After a rollback to upstream's scheduler: first write BACKUP, a new folder, from the stores on its volumes.
-        #[arg(long, conflicts_with_all = ["only", "replace_ca", "dry_run"])]
+        #[arg(long, group = "source", conflicts_with_all = ["only", "replace_ca", "dry_run"])]
         from_volumes: bool,
-        /// The scheduler's image that reads those stores; by default the one that last ran.
-        #[arg(long, requires = "from_volumes")]
+        /// First write BACKUP, a new folder, from the newest scheduled backup on this claim, or from the named file on it.
+        #[arg(long, value_name = "CLAIM[/FILE]", group = "source", conflicts_with_all = ["only", "replace_ca", "dry_run"])]
+        from_claim: Option<String>,
+        /// The scheduler's image that reads those volumes; by default the one that last ran.
+        #[arg(long, requires = "source")]
         image: Option<String>,
         /// Verify the backup and say what would be written where, but change nothing.
         #[arg(long)]

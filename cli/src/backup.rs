@@ -1,9 +1,10 @@
 //! The commands `backup` and `restore`. A backup is a folder with the scheduler's jobs, the certificate authority (CA),
-//! and their checksums. `restore` also accepts a file written by `dapr scheduler export`.
+//! their checksums, and the Helm values. `restore` also accepts a file written by `dapr scheduler export`.
 
 mod etcd;
 mod files;
 mod records;
+mod values;
 mod volumes;
 
 use std::fs::{self, File};
@@ -27,14 +28,20 @@ use self::records::{Format, JobsFile};
 pub use self::volumes::Readers;
 use crate::args::Part;
 use crate::cluster::{Cluster, DEFAULT_DAPR_NAMESPACE};
+use crate::core::aftermath;
 use crate::core::backup::{
-    CA, CaStep, JOBS, LAST_BACKUP, ORIGIN, SECRET, SUMS, UPSTREAM_JOBS, ca_step, export_command, portable, read_sums,
-    saved_ca,
+    CA, CaStep, JOBS, LAST_BACKUP, ORIGIN, SECRET, SUMS, UPSTREAM_JOBS, VALUES, ca_step, export_command, portable,
+    read_sums, saved_ca,
 };
+use crate::core::facts::certificate::in_secret;
+use crate::core::facts::identity::Identity;
+use crate::core::facts::object::typed;
 use crate::core::facts::role::Role;
 use crate::core::facts::seen::optional;
+use crate::core::output::view::Block;
 use crate::core::output::words::printable;
-use crate::jobs;
+use crate::core::workflow::Filter;
+use crate::{control_plane, jobs, workflows};
 
 /// Idle timeout while the jobs are downloaded; the whole transfer has no time limit. It is also the timeout of a
 /// request that follows a transfer, when the command's own deadline may have passed.
@@ -92,6 +99,7 @@ pub async fn save(cluster: &Cluster, folder: &Path, only: Option<Part>) -> Resul
         write(&draft.path().join(CA), &format!("{:#}\n", saved_ca(&stored_ca(cluster).await?.with_context(absent)?)?))?;
         files.push(CA);
     }
+    values::save(&cluster.within_part(0.3), draft.path()).await?;
     if only != Some(Part::Ca) {
         save_jobs(cluster, create(&draft.path().join(JOBS))?).await?;
         files.push(JOBS);
@@ -101,6 +109,7 @@ pub async fn save(cluster: &Cluster, folder: &Path, only: Option<Part>) -> Resul
         let what = if file == CA { "the CA, with its private key" } else { "the jobs, with their data" };
         eprintln!("saved {what}: {}", folder.join(file).display());
     }
+    eprintln!("saved the values to install with: {}", folder.join(VALUES).display());
     if only != Some(Part::Ca) {
         record(&cluster.within(STALL), began).await;
     }
@@ -163,7 +172,7 @@ impl<'a> Verified<'a> {
 
     /// The namespace of the control plane from which the backup was made.
     ///
-    /// Backups of release 1.19.0 and exports do not record it. The namespace is then taken from Helm's annotation on
+    /// The first backups and exports do not record it. The namespace is then taken from Helm's annotation on
     /// the saved Secret if there is one, and is otherwise `dapr-system`.
     pub fn origin(&self) -> Result<String> {
         let path = self.folder.join(ORIGIN);
@@ -200,6 +209,11 @@ impl<'a> Verified<'a> {
             "--replace-jobs needs jobs to restore, and there is only the CA"
         );
         eprintln!("target: the namespace {} at {}", cluster.dapr_namespace(), printable(&cluster.server));
+        if let Ok(sentries) = control_plane::pods(&cluster.within_part(0.3), Role::Sentry).await {
+            let release = self.ca.as_ref().and_then(|ca| ca["metadata"]["annotations"][values::RELEASE].as_str());
+            let installed = Identity::of(sentries.first(), Vec::new()).trust_domain;
+            values::tell(self.folder, release.unwrap_or("dapr"), cluster.dapr_namespace(), installed.as_deref());
+        }
         let mut ca = None;
         if let Some(saved) = &self.ca {
             let stored = stored_ca(cluster).await?;
@@ -238,6 +252,23 @@ impl<'a> Verified<'a> {
         Ok(())
     }
 
+    /// Looks for what is still broken after the restore.
+    pub async fn aftermath(&self, cluster: &Cluster) -> Vec<Block> {
+        let cluster = &cluster.within(STALL);
+        let (mut identity, pods) = tokio::join!(control_plane::identity(cluster), cluster.app_pods(None));
+        // Sentry publishes a restored CA only after some seconds.
+        let restored = self.ca.as_ref().and_then(|ca| in_secret(&typed(ca)?, "ca.crt"));
+        identity.anchors = restored.unwrap_or(identity.anchors);
+        let mut blocks = aftermath::pods(&pods, &identity);
+        if self.jobs.is_some() {
+            let filter = &Filter { is_stuck: true, ..Filter::default() };
+            let query = workflows::Query { scope: None, app_id: None, id: None, filter, limit: workflows::LIMIT };
+            let stuck = Box::pin(workflows::read(cluster, query)).await;
+            blocks.extend(aftermath::workflows(&stuck.map_err(|error| format!("{error:#}"))));
+        }
+        blocks
+    }
+
     async fn restore_ca(&self, cluster: &Cluster, saved: &Value, mut stored: Value, step: CaStep) -> Result<()> {
         let secrets = cluster.own_objects::<Secret>().json();
         if step == CaStep::Replace {
@@ -261,7 +292,7 @@ impl<'a> Verified<'a> {
         written.with_context(|| {
             format!("cannot write the Secret {SECRET} in the namespace {}", cluster.dapr_namespace())
         })?;
-        eprintln!("restored the CA; `kubectl dapr check` names the sidecars that need a restart");
+        eprintln!("restored the CA");
         Ok(())
     }
 

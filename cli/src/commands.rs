@@ -2,6 +2,7 @@
 //! result as text, JSON or YAML.
 
 use std::io::{self, IsTerminal as _, Write as _};
+use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
@@ -121,18 +122,17 @@ pub async fn run(Args { command, connection: mut flags }: Args, plugin: String) 
             // private key.
             unless_interrupted(backup::save(&cluster, &folder, only)).await.map(|()| 0)
         }
-        Command::Restore { folder, only, replace_ca, replace_jobs, dry_run, from_volumes, image } => {
-            if from_volumes {
-                Box::pin(save_from_volumes(&connect(&flags).await?, &folder, image.as_deref())).await?;
+        Command::Restore { folder, only, replace_ca, replace_jobs, dry_run, from_volumes, from_claim, image } => {
+            if from_volumes || from_claim.is_some() {
+                Box::pin(save_from_volumes(&connect(&flags).await?, &folder, from_claim, image.as_deref())).await?;
             }
             let backup = backup::Verified::open(&folder, only)?;
             if flags.dapr_namespace.is_none() {
                 flags.dapr_namespace = Some(backup.origin()?);
             }
             let options = backup::Options { replace_ca, replace_jobs, dry_run, names_existing: from_volumes };
-            let restored = async { backup.restore(&connect(&flags).await?, options).await };
             // A signal no longer ends the process by itself once the volumes have been read.
-            unless_interrupted(restored).await.map(|()| 0)
+            Box::pin(unless_interrupted(restore(&flags, &backup, options))).await.map(|()| 0)
         }
         Command::Upgrade { step } => Box::pin(upgrade(&flags, step)).await.map(|()| 0),
         Command::Ui { port } => ui::serve(connect(&flags).await?, &flags, port).await.map(|()| 0),
@@ -142,9 +142,18 @@ pub async fn run(Args { command, connection: mut flags }: Args, plugin: String) 
     }
 }
 
-async fn save_from_volumes(cluster: &Cluster, folder: &std::path::Path, image: Option<&str>) -> Result<()> {
+async fn restore(flags: &Connection, backup: &backup::Verified<'_>, options: backup::Options) -> Result<()> {
+    let cluster = connect(flags).await?;
+    backup.restore(&cluster, options).await?;
+    if options.dry_run { Ok(()) } else { write(&view::text(&backup.aftermath(&cluster).await, colours())) }
+}
+
+async fn save_from_volumes(cluster: &Cluster, folder: &Path, claim: Option<String>, image: Option<&str>) -> Result<()> {
     let readers = backup::Readers::new(cluster, image);
-    let saved = unless_interrupted(readers.save(folder)).await;
+    let saved = match claim {
+        Some(claim) => unless_interrupted(readers.save_scheduled(&claim, folder)).await,
+        None => unless_interrupted(readers.save(folder)).await,
+    };
     readers.remove().await;
     saved
 }
@@ -191,7 +200,7 @@ async fn upgrade(flags: &Connection, step: Step) -> Result<()> {
     write("Kubernetes updates the pods, and no Service is diverted.\n")
 }
 
-fn manifests(file: &std::path::Path) -> Result<Manifests> {
+fn manifests(file: &Path) -> Result<Manifests> {
     let documents = analyze::all_documents(file).map_err(|error| anyhow!("{error}"))?;
     Manifests::new(documents).map_err(|problem| anyhow!("{} {problem}", file.display()))
 }

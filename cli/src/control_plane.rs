@@ -9,6 +9,7 @@ use kube::api::ObjectMeta;
 use crate::cluster::Cluster;
 use crate::core::backup::{LAST_BACKUP, SECRET};
 use crate::core::facts::certificate::{self, Certificate};
+use crate::core::facts::identity::Identity;
 use crate::core::facts::metrics::Metrics;
 use crate::core::facts::object::annotation;
 use crate::core::facts::pod::Pod;
@@ -77,6 +78,12 @@ pub async fn services(cluster: &Cluster) -> Seen<Vec<Service>> {
 /// The trust anchors that sentry publishes.
 pub async fn anchors(cluster: &Cluster) -> Seen<Vec<Certificate>> {
     published(cluster).await.map(|config_map| certificate::published(&config_map))
+}
+
+/// What sidecars must expect of the control plane, as far as it can be read.
+pub async fn identity(cluster: &Cluster) -> Identity {
+    let (sentries, anchors) = tokio::join!(pods(cluster, Role::Sentry), anchors(cluster));
+    Identity::of(sentries.unwrap_or_default().first(), anchors.unwrap_or_default())
 }
 
 /// The ConfigMap with the public part of the trust bundle.

@@ -142,9 +142,14 @@ pub async fn evidence(cluster: &Cluster, survey: &Survey, scope: Option<&str>, a
         (answers, surroundings)
     };
     let (now, brief) = (jiff::Timestamp::now(), cluster.within_part_or(TIME_SHARE, LEAST));
-    let ((answers, surroundings), events, services, (stopped, jobs)) =
-        tokio::join!(answers, warnings(cluster, scope), services(cluster, scope), control_plane(&brief, scope));
-    Evidence { now, answers, events, services, jobs, stopped, surroundings }
+    let ((answers, surroundings), events, services, (stopped, jobs), identity) = tokio::join!(
+        answers,
+        warnings(cluster, scope),
+        services(cluster, scope),
+        control_plane(&brief, scope),
+        control_plane::identity(&brief)
+    );
+    Evidence { now, answers, events, services, jobs, stopped, identity, surroundings }
 }
 
 pub async fn apps(cluster: &Cluster, survey: &Survey, scope: Option<&str>, asked: Asked<'_>) -> Apps {

@@ -71,14 +71,17 @@ async fn range(client: &mut KvClient<Channel>, prefix: String, limit: u32) -> Se
 }
 
 /// Connects to every ready replica of this project's scheduler. Upstream's replicas are left out, because they have no
-/// inspection API.
+/// inspection API. If there is none to ask, the only entry says why.
 async fn inspectors(cluster: &Cluster, pods: &[Pod]) -> Vec<Seen<Channel>> {
     let ready = pods.iter().filter(|pod| pod.is_ready && pod.is_ours);
-    join_all(ready.map(|pod| channel(cluster, pod))).await
+    let channels = join_all(ready.map(|pod| channel(cluster, pod))).await;
+    let is_upstreams = pods.iter().any(|pod| pod.is_ready);
+    let why =
+        if is_upstreams { "upstream's scheduler does not report them" } else { "no replica of the scheduler is ready" };
+    if channels.is_empty() { vec![Err(Unseen::Failed(why.into()))] } else { channels }
 }
 
-/// Sends the inspection request to all replicas. Returns the answers, and the reason if any is missing or if there was
-/// no replica to ask.
+/// Sends the inspection request to all replicas. Returns the answers, and the reason if any is missing.
 async fn inspect(
     cluster: &Cluster,
     replicas: Vec<Seen<Channel>>,
@@ -93,7 +96,6 @@ async fn inspect(
     };
     let answers = join_all(replicas.into_iter().map(ask)).await;
     let failure = answers.iter().find_map(|answer| answer.as_ref().err()).map(ToString::to_string);
-    let failure = failure.or_else(|| answers.is_empty().then(|| "upstream's scheduler does not report them".into()));
     (answers.into_iter().flatten().collect(), failure)
 }
 
@@ -102,7 +104,7 @@ async fn inspect(
 pub async fn is_rendezvous(cluster: &Cluster, namespace: &str) -> Result<bool, String> {
     let (brief, request) =
         (cluster.within_part(TIME_SHARE), InspectRequest { prefixes: Vec::new(), namespace: namespace.into() });
-    let pods = control_plane::pods(&brief, Role::Scheduler).await.unwrap_or_default();
+    let pods = control_plane::pods(&brief, Role::Scheduler).await.map_err(|reason| reason.to_string())?;
     let (answers, failure) = inspect(cluster, inspectors(&brief, &pods).await, &request).await;
     answers.first().map(|answer| answer.is_rendezvous).ok_or_else(|| failure.unwrap_or_default())
 }

@@ -26,6 +26,7 @@ use http::{HeaderValue, StatusCode, header};
 use k8s_openapi::api::core::v1::Pod;
 use tokio::net::TcpListener;
 
+use self::site::{Reach, Site};
 use crate::cluster::Cluster;
 use crate::connection::Connection;
 use crate::core::facts::seen::Unseen;
@@ -63,19 +64,21 @@ fn guarded(pages: Router, base: &str) -> Router {
     Router::new().nest(base, pages).layer(from_fn_with_state(Arc::from(base), guard))
 }
 
-/// Prints the secret URL, and serves the pages until the process ends. They are restricted to one namespace if
-/// `--namespace` names one or the user may not list pods cluster-wide, unless `--all-namespaces` is given.
+/// Prints the secret URL, and serves the pages until the process ends.
 pub async fn serve(cluster: Cluster, flags: &Connection, port: u16) -> Result<()> {
     let all_pods = cluster.objects::<Pod>(None).try_listing().await;
-    let is_narrow =
-        !flags.all_namespaces && (flags.namespace.is_some() || matches!(all_pods, Err(Unseen::Forbidden(_))));
+    let reach = match all_pods {
+        _ if flags.all_namespaces => Reach::All,
+        _ if flags.namespace.is_some() => Reach::Fixed,
+        Err(Unseen::Forbidden(_)) => Reach::OneAtATime,
+        _ => Reach::All,
+    };
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await;
     let listener = listener.with_context(|| format!("cannot listen on 127.0.0.1:{port}"))?;
     let base = format!("/{}/", hex::encode(rand::random::<[u8; 16]>()));
     println!("http://{}{base}", listener.local_addr()?);
     eprintln!("Open this address in a browser; whoever has it sees what you may see. Ctrl-C ends it.");
-    let scope = is_narrow.then(|| cluster.namespace.clone());
-    let site = site::Site::new(cluster, scope, base.clone(), flags.timeout);
+    let site = Site::new(cluster, reach, base.clone(), flags.timeout);
     Ok(axum::serve(listener, guarded(pages::router(site), &base)).await?)
 }
 

@@ -1,4 +1,5 @@
-//! Makes a backup from the stores that this project's scheduler has left on its volumes after a rollback to upstream's.
+//! Makes a backup from the stores that this project's scheduler has left on its volumes after a rollback to upstream's,
+//! or from the claim of the scheduled backups.
 
 use std::cell::RefCell;
 use std::fs;
@@ -21,14 +22,18 @@ use crate::cluster::Cluster;
 use crate::core::backup::JOBS;
 use crate::core::facts::role::Role;
 use crate::core::facts::seen::optional;
-use crate::core::left_stores::{Template, VOLUME, position};
-use crate::core::output::words::printable;
+use crate::core::left_stores::{BACKUPS, Template, VOLUME, position};
+use crate::core::output::words::{printable, some};
 
 /// Time for a reader to pull its image and to start.
 const START: Duration = Duration::from_mins(3);
 const START_CHECK: Duration = Duration::from_millis(500);
 
-/// Reads the stores, each in a pod of its own.
+fn selector() -> String {
+    format!("app={}", Role::Scheduler.workload())
+}
+
+/// Reads volumes, each in a pod of its own.
 pub struct Readers<'a> {
     cluster: &'a Cluster,
     /// Replaces the image that the scheduler last ran with.
@@ -74,18 +79,43 @@ impl<'a> Readers<'a> {
         Ok(())
     }
 
+    /// Writes a scheduled backup to the new folder `folder`. `source` is the name of their claim, which stands for the
+    /// newest, or else that name, a slash and the name of a file.
+    pub async fn save_scheduled(&self, source: &str, folder: &Path) -> Result<()> {
+        let (draft, (claim, file)) = (draft(folder)?, source.split_once('/').unwrap_or((source, "")));
+        let claims = self.cluster.own_objects().list(|claim: PersistentVolumeClaim| claim.metadata.name);
+        let (claims, namespace) = (claims.await.context("cannot list the claims")?, self.cluster.dapr_namespace());
+        let others = claims.iter().filter(|name| !name.starts_with(VOLUME));
+        ensure!(
+            claims.iter().any(|name| name == claim),
+            "the namespace {namespace} has no claim {claim}; it has [{}]",
+            some(others)
+        );
+        let reader = self.start(&self.template().await?.reader((claim, BACKUPS), None, self.image)).await?;
+        let command = ["/scheduler", "restore", "--check", "--print", &format!("{BACKUPS}/{file}")].map(Into::into);
+        let messages = self.run(&reader, command.into(), &draft.path().join(JOBS)).await?;
+        for line in messages.lines() {
+            eprintln!("{}", printable(&line.replace(BACKUPS, claim)));
+        }
+        complete(&draft, &[JOBS], namespace, folder)
+    }
+
+    /// The template with which this project's scheduler runs, or last ran.
+    async fn template(&self) -> Result<Template> {
+        let revisions = self.cluster.own_objects::<ControllerRevision>().with_labels(&selector()).list(Some).await;
+        Template::last_of_ours(revisions.context("cannot list the scheduler's ControllerRevisions")?)
+            .context("the history of the scheduler's StatefulSet has no revision with this project's scheduler")
+    }
+
     /// Returns the scheduler's former template, and the pod names of the replicas that have a claim.
     async fn find(&self) -> Result<(Template, Vec<String>)> {
-        let selector = format!("app={}", Role::Scheduler.workload());
-        let pods = self.cluster.own_objects::<Pod>().with_labels(&selector);
+        let pods = self.cluster.own_objects::<Pod>().with_labels(&selector());
         let ours = pods.list(|pod| crate::core::facts::pod::Pod::read(&pod).filter(|pod| pod.is_ours)).await?;
         ensure!(
             ours.is_empty(),
             "this project's scheduler still runs on the volumes; wait until the rollback has ended"
         );
-        let revisions = self.cluster.own_objects::<ControllerRevision>().with_labels(&selector).list(Some).await;
-        let template = Template::last_of_ours(revisions.context("cannot list the scheduler's ControllerRevisions")?)
-            .context("the history of the scheduler's StatefulSet has no revision with this project's scheduler")?;
+        let template = self.template().await?;
         let replica = |claim: PersistentVolumeClaim| {
             Some(claim.metadata.name?.strip_prefix(VOLUME)?.strip_prefix('-')?.to_owned())
         };
@@ -97,31 +127,44 @@ impl<'a> Readers<'a> {
     /// Writes a backup of one store to `file`, and returns the store's term and index.
     async fn read(&self, template: &Template, replica: &str, file: &Path) -> Result<(u64, u64)> {
         let command = template.backup_command(replica).context("the scheduler had no --etcd-data-dir")?;
-        let reader = self.start(template, replica).await?;
+        let folder = template.data_folder().context("the scheduler had no volume")?;
+        let pod = optional(self.cluster.within(STALL).own_objects::<Pod>().get(replica).await)?;
+        let (node, claim) = (pod.and_then(|pod| pod.spec?.node_name), format!("{VOLUME}-{replica}"));
+        let reader = self.start(&template.reader((&claim, folder), node.as_deref(), self.image)).await?;
+        let messages = self.run(&reader, command.into(), file).await?;
+        for warning in messages.lines().filter_map(|line| line.strip_prefix("warning: ")) {
+            eprintln!("warning: {replica}: {}", printable(warning));
+        }
+        position(&messages).ok_or_else(|| anyhow!("{}", messages.trim()))
+    }
+
+    /// Runs a command in a reader, writes its output to `file`, and returns its messages.
+    async fn run(&self, reader: &str, command: Vec<String>, file: &Path) -> Result<String> {
         let (pods, streams) = (self.pods(), AttachParams::default());
         let mut process =
-            timeout(STALL, pods.exec(&reader, command, &streams)).await.context("exec has no answer")??;
+            timeout(STALL, pods.exec(reader, command, &streams)).await.context("exec has no answer")??;
         let (mut output, mut errors) = process.stdout().zip(process.stderr()).context("exec has no output")?;
         let (mut file, mut messages) = (tokio::fs::File::from_std(create(file)?), String::new());
         let status = process.take_status().context("exec has no status")?;
         tokio::try_join!(tokio::io::copy(&mut output, &mut file), errors.read_to_string(&mut messages))?;
         file.flush().await?;
         file.sync_all().await?;
-        if messages.contains("'--position'") {
+        if messages.contains("unexpected argument") {
             bail!("its image is too old for this: name the scheduler of this plugin's release with --image");
         }
         let has_succeeded = status.await.and_then(|status| status.status).as_deref() == Some("Success");
-        for warning in messages.lines().filter_map(|line| line.strip_prefix("warning: ")) {
-            eprintln!("warning: {replica}: {}", printable(warning));
-        }
-        position(&messages).filter(|_| has_succeeded).ok_or_else(|| anyhow!("{}", messages.trim()))
+        ensure!(
+            has_succeeded,
+            "{}",
+            messages.lines().last().unwrap_or("the reader has failed").trim_start_matches("error: ")
+        );
+        Ok(messages)
     }
 
-    /// Starts the reader of a replica's claim, and returns its name once it runs.
-    async fn start(&self, template: &Template, replica: &str) -> Result<String> {
+    /// Starts a reader, and returns its name once it runs.
+    async fn start(&self, reader: &serde_json::Value) -> Result<String> {
         let pods = || self.cluster.within(STALL).own_objects::<Pod>();
-        let node = optional(pods().get(replica).await)?.and_then(|pod| pod.spec?.node_name);
-        let created = pods().create(&template.reader(replica, node.as_deref(), self.image)).await;
+        let created = pods().create(reader).await;
         let name = created.context("cannot create a pod")?.metadata.name.unwrap_or_default();
         self.created.borrow_mut().push(name.clone());
         let end = Instant::now() + START;

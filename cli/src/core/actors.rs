@@ -42,6 +42,9 @@ pub struct Actors {
     pub types: Vec<ActorType>,
     /// The pods whose sidecar runs, but whose metadata could not be read.
     pub silent_pods: Vec<String>,
+    /// Why the first of those could not be read.
+    #[serde(skip)]
+    silence: String,
     /// The apps that have actor types but no actor state store, each as "namespace/app ID".
     pub apps_without_store: BTreeSet<String>,
     /// The apps that have a host for whose actor calls placement waits now, each as "namespace/app ID".
@@ -91,6 +94,11 @@ impl Actors {
             types: types
                 .map(|((namespace, name), hosts)| ActorType { namespace: namespace.into(), name: name.into(), hosts })
                 .collect(),
+            silence: silent
+                .clone()
+                .find_map(|it| it.reported.as_ref().err())
+                .map(ToString::to_string)
+                .unwrap_or_default(),
             silent_pods: silent.map(|sidecar| sidecar.pod.clone()).collect(),
             apps_without_store: lacking.map(|sidecar| format!("{}/{}", sidecar.namespace, sidecar.app_id)).collect(),
             draining_apps: BTreeSet::new(),
@@ -197,13 +205,26 @@ impl Actors {
             apps.sort_unstable();
             apps.dedup();
             let apps = if let [app] = apps[..] { Cell::app(&one.namespace, app) } else { some(apps).into() };
-            vec![(&one.namespace).into(), (&one.name).into(), apps, one.hosts.len().to_string().into(), one.active()]
+            let pods = some(one.hosts.iter().map(|host| host.pod.as_ref().unwrap_or(&host.address))).into();
+            vec![
+                (&one.namespace).into(),
+                (&one.name).into(),
+                apps,
+                one.hosts.len().to_string().into(),
+                one.active(),
+                pods,
+            ]
         });
-        let mut blocks =
-            vec![Block::table(&["namespace", "type", "app", "hosts", "active"], rows, "No actor type has a host.")];
+        let is_complete = self.source == Source::Placement || self.silent_pods.is_empty();
+        let none = if is_complete { "No actor type has a host." } else { "No host is found in what could be read." };
+        let mut blocks = vec![Block::table(&["namespace", "type", "app", "hosts", "active", "pods"], rows, none)];
         if !self.silent_pods.is_empty() {
             let silent = count(self.silent_pods.len(), "sidecar");
-            blocks.push(Block::warning(format!("Incomplete: no report from {silent} ({}).", some(&self.silent_pods))));
+            blocks.push(Block::warning(format!(
+                "Incomplete: no report from {silent} ({}): {}.",
+                some(&self.silent_pods),
+                self.silence
+            )));
         }
         if !self.apps_without_store.is_empty() {
             blocks.push(Block::warning(format!("Not working: {}.", self.lack_of_stores())));
@@ -285,6 +306,17 @@ mod tests {
         assert_eq!(owner(Actors::reported_by(&sidecars[..1], None)), Ok(Some("cart-0".into())));
         assert!(owner(Actors::reported_by(&sidecars, None)).unwrap_err().contains("do not report: cart-1"));
         assert!(owner(Actors::placed(&tables(), Some("shop"), &sidecars, None)).is_ok());
+    }
+
+    #[test]
+    fn the_pods_of_a_type_are_named_and_silence_is_not_taken_for_absence() {
+        let runtime = json!({"placement": "placement: connected", "activeActors": [{"type": "Cart"}]});
+        let shown = |reported| {
+            format!("{:?}", Actors::reported_by(&[sample::sidecar("cart-0", "cart", reported)], None).view())
+        };
+        assert!(shown(Ok(json!({"actorRuntime": runtime}))).contains("cart-0"));
+        let blind = shown(Err(Unseen::Forbidden("forward ports".into())));
+        assert!(blind.contains("you may not forward ports") && !blind.contains("No actor type has"), "{blind}");
     }
 
     #[test]

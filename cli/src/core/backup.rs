@@ -23,8 +23,9 @@ pub const UPSTREAM_JOBS: &str = "upstream-jobs.records";
 pub const CA: &str = "ca.json";
 /// The file with the checksums, in the format of `sha256sum`.
 pub const SUMS: &str = "SHA256SUMS";
-/// The file with the name of the control plane's namespace. It has no checksum, because release 1.19.0 rejects a
-/// checksum file that lists any other file than the jobs and the CA.
+/// The file with the Helm values. It has no checksum, because users may complete it.
+pub const VALUES: &str = "values.yaml";
+/// The file with the name of the control plane's namespace. It has no checksum.
 pub const ORIGIN: &str = "namespace";
 /// The name of the Secret that holds the CA, and of the ConfigMap with its public certificates.
 pub const SECRET: &str = "dapr-trust-bundle";

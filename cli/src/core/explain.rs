@@ -27,7 +27,7 @@ pub fn all() -> String {
     ALL.iter().map(|rule| format!("{}  {:7}  {}", rule.code, rule.severity, rule.title) + "\n").collect()
 }
 
-fn one(rule: &Rule) -> String {
+pub fn one(rule: &Rule) -> String {
     let Rule { code, severity, title, effect, fix, .. } = rule;
     let remarks: String = rule.remarks().flat_map(|line| [line, "\n"]).collect();
     let gap = if remarks.is_empty() { "" } else { "\n" };

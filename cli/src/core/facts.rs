@@ -6,6 +6,7 @@ pub mod certificate;
 pub mod delivery;
 pub mod event;
 pub mod given_up;
+pub mod identity;
 pub mod log;
 pub mod metrics;
 pub mod object;

@@ -30,7 +30,10 @@ pub struct Graph<'a> {
 /// A link that has had traffic.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Line {
+    /// Whether its failures are a fault of the app.
     pub fails: bool,
+    /// Whether the app has a fault or a note about it.
+    pub has_errors: bool,
     /// The traffic of the latest reading, if it is known.
     pub present: Option<Point>,
 }
@@ -54,7 +57,7 @@ pub struct Node {
 
 impl Line {
     fn add(&mut self, other: Self) {
-        self.fails |= other.fails;
+        (self.fails, self.has_errors) = (self.fails || other.fails, self.has_errors || other.has_errors);
         self.present = self.present.into_iter().chain(other.present).reduce(Point::with);
     }
 }
@@ -74,6 +77,10 @@ impl Node {
         let app = history.apps.get(home, id).or(namesakes.first().copied().filter(|_| namesakes.len() == 1));
         let (detail, link) = match app.filter(|_| matches!(peer.kind, Kind::Call | Kind::Serve)) {
             Some(app) => (format!("app in {}", app.namespace), vec!["apps".into(), app.namespace.clone(), id.into()]),
+            None if matches!(peer.kind, Kind::Actor | Kind::Reminder) => (detail.into(), vec!["actors".into()]),
+            None if matches!(peer.kind, Kind::Workflow | Kind::Execution | Kind::Activity) => {
+                (detail.into(), vec!["workflows".into()])
+            }
             None => (detail.into(), Vec::new()),
         };
         let name = if name.is_empty() { "(not recorded)" } else { name }.into();
@@ -89,8 +96,12 @@ impl<'a> Graph<'a> {
         apps.sort_by_key(|app| &app.app_id);
         let is_drawn = |app_id: &&str| apps.iter().any(|app| app.app_id == *app_id);
         let is_part = survey.apps().keys().any(|(of, app_id)| *of == namespace && !is_drawn(app_id));
-        let failed: BTreeSet<_> =
-            apps.iter().flat_map(|app| &app.causes).filter_map(|cause| cause.component.as_ref()).collect();
+        let failed: BTreeSet<_> = apps
+            .iter()
+            .flat_map(|app| &app.causes)
+            .filter(|it| it.is_fault || it.failing.is_none())
+            .filter_map(|cause| cause.component.as_ref())
+            .collect();
         let errors: Vec<_> = survey.findings.iter().filter(|finding| finding.severity == Severity::Error).collect();
         let (mut components, mut topics) = (BTreeMap::new(), BTreeMap::new());
         for resource in survey.resources.iter().filter(|resource| resource.namespace == namespace) {
@@ -133,14 +144,16 @@ impl<'a> Graph<'a> {
     fn add_traffic(&mut self, history: &History, at: usize) {
         let (app, traffic) = (self.apps[at], &history.traffic);
         for peer in app.flows.iter().flat_map(BTreeMap::keys) {
-            let fails = app.causes.iter().any(|cause| cause.peers.contains(peer));
-            let line = Line { fails, present: traffic.get(app, peer).and_then(|trend| trend.at(traffic.time)) };
+            let cause = app.causes.iter().find(|cause| cause.peers.contains(peer));
+            let (fails, has_errors) = (cause.is_some_and(|cause| cause.is_fault), cause.is_some());
+            let line =
+                Line { fails, has_errors, present: traffic.get(app, peer).and_then(|trend| trend.at(traffic.time)) };
             let component = self.components.iter_mut().find(|node| peer.kind.has_component() && node.name == peer.name);
             // A delivery fails in the app, so the line to its topic shows that, and not the one to the pub/sub.
             let used = if peer.kind == Kind::Consume { Line::default() } else { line };
             let has_node = component.map(|node| node.users.entry(at).or_default().add(used)).is_some();
             let is_named = matches!(peer.kind, Kind::Call | Kind::Serve | Kind::Actor) && !peer.name.is_empty();
-            let is_peer = is_named || peer.kind == Kind::Consume || fails && !has_node;
+            let is_peer = is_named || peer.kind == Kind::Consume || has_errors && !has_node;
             match (peer.kind, self.position(&peer.name)) {
                 (Kind::Call, Some(callee)) if callee != at => self.calls.entry((at, callee)).or_default().add(line),
                 (Kind::Serve, Some(_)) => {}
@@ -148,7 +161,12 @@ impl<'a> Graph<'a> {
                 _ => {}
             }
         }
-        for name in app.causes.iter().filter(|cause| cause.failing.is_some()).flat_map(|cause| &cause.component) {
+        for name in app
+            .causes
+            .iter()
+            .filter(|cause| cause.is_fault && cause.failing.is_some())
+            .flat_map(|cause| &cause.component)
+        {
             for node in self.components.iter_mut().filter(|node| node.name == *name) {
                 node.users.entry(at).or_default().fails = true;
             }
@@ -160,7 +178,7 @@ impl<'a> Graph<'a> {
         // A bulk subscription does not record its pub/sub.
         let is_it = |node: &Node| node.name == new.name && (node.detail == new.detail || new.detail.is_empty());
         let index = self.peers.iter().position(is_it).unwrap_or(self.peers.len());
-        if index == self.peers.len() && index < PEERS << usize::from(line.fails) {
+        if index == self.peers.len() && index < PEERS << usize::from(line.has_errors) {
             self.peers.push(new);
         }
         if let Some(node) = self.peers.get_mut(index) {

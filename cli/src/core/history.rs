@@ -10,7 +10,7 @@ use super::check::{Report, Status};
 use super::facts::event::Event;
 use super::facts::pod::Pod;
 use super::facts::resource::Survey;
-use super::facts::seen::{Seen, Unseen::Late};
+use super::facts::seen::{Seen, Unseen, Unseen::Late};
 use super::health::{AppHealth, Apps, Evidence, Health};
 use super::traffic::{Flow, Interval, Peer, Reading, Scrape, Traffic};
 use super::trend::{Point, REMEMBERED, Trend};
@@ -47,6 +47,8 @@ pub struct Trends {
     pub time: Timestamp,
     /// The time of the first reading after the last `BREAK`.
     watched: Timestamp,
+    /// Why the latest reading has the counters of no sidecar.
+    pub unread: Option<Unseen>,
 }
 
 /// Whether a report should give way to the former one, because unanswered checks hide what that has found.
@@ -65,9 +67,13 @@ impl Trends {
         if self.samples.is_empty() {
             self.watched = now;
         }
+        let mut failed_before = BTreeSet::new();
         let intervals = scrapes.iter().filter_map(|(pod, (time, scrape))| {
             let samples = self.samples.entry(pod.path()).or_default();
             let interval = samples.last().map(|(then, before)| {
+                let first = (self.time == self.watched).then(|| before.flows()).into_iter().flatten();
+                let link = |(peer, _)| (pod.namespace.clone(), pod.app_id.clone().unwrap_or_default(), peer);
+                failed_before.extend(first.filter(|(_, counts)| counts.errors > 0.0).map(link));
                 let seconds = time.duration_since(*then).as_secs_f64();
                 Interval { pod, seconds, counted: Ok(Scrape::clone(scrape).since(before)) }
             });
@@ -80,13 +86,14 @@ impl Trends {
             let (rate, errors, p95_ms) = (figures.requests_per_second, figures.error_ratio, figures.p95_ms);
             let (key, max) = ((namespace, app_id, peer), TRENDS << usize::from(errors > Some(0.0)));
             if self.all.len() < max || self.all.contains_key(&key) {
-                self.all.entry(key).or_default().push(Point { rate, errors, p95_ms, ..idle }, self.watched);
+                let may_be_older = failed_before.contains(&key);
+                self.all.entry(key).or_default().push(Point { rate, errors, p95_ms, ..idle }, may_be_older);
             }
         }
         let measured: BTreeSet<_> = traffic.apps.iter().map(|app| (&app.namespace, &app.app_id)).collect();
         self.all.retain(|(namespace, app_id, _), trend| {
             if measured.contains(&(namespace, app_id)) && trend.at(now).is_none() {
-                trend.push(idle, self.watched);
+                trend.push(idle, false);
             }
             trend.forget(now)
         });
@@ -139,9 +146,11 @@ impl History {
                 let runs = peers.filter_map(|peer| traffic.get(app, peer)?.errors.filter(|run| !run.has_ended));
                 // A run that may be older would make an old fault look new, unless it has been watched for a while.
                 let runs = runs.filter(|run| !run.may_be_older || now.duration_since(run.began) >= WATCHED);
-                let was_sound = was.causes.is_empty() && was.health != Health::Unknown && traffic.watched < now;
-                let noticed = if was_sound { Some(now) } else { was.since };
-                app.since = runs.map(|run| run.began).chain(app.since).chain(noticed).min();
+                let began = runs.map(|run| run.began).chain(app.since).min();
+                // Errors may be older than the fault, which cannot have begun before a reading that found none.
+                let was_healthy = was.health == Health::Healthy && traffic.watched < now;
+                app.since =
+                    if was_healthy { began.or(Some(now)).max(Some(former.traffic.time)) } else { was.since.or(began) };
             }
         }
         apps.apps.sort_by_key(|app| app.health);
@@ -188,6 +197,8 @@ mod tests {
             (180, None, "not known", "12:00:30, until 12:01:40"),
             (1010, Some((99, 70)), "healthy", ""),
             (1020, Some((99, 71)), "healthy", "before 12:16:50 (over 10s)"),
+            (1090, Some((99, 71)), "healthy", "before 12:16:50, until 12:17:00"),
+            (1100, Some((99, 171)), "degraded for 10s", "before 12:16:50 (over 90s)"),
         ] {
             let now = sample::now() + SignedDuration::from_secs(seconds);
             let mut evidence = Evidence { now, services: Err(Late), ..sample::evidence() };

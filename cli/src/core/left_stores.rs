@@ -1,11 +1,14 @@
-//! Plans how to read the stores that this project's scheduler has left on its volumes after a rollback to upstream's.
-//! Neither image has a shell, so each store is read by `scheduler backup` in a pod of its own, a *reader*.
+//! Plans how to read jobs from volumes: the stores that this project's scheduler has left after a rollback to
+//! upstream's, and the claim of the scheduled backups. No image has a shell, so the scheduler's own commands read each
+//! volume in a pod of its own, a *reader*.
 
 use k8s_openapi::api::apps::v1::ControllerRevision;
 use serde_json::{Value, json};
 
 /// The claims of the scheduler are named this, a dash, and their pod.
 pub const VOLUME: &str = "dapr-scheduler-data-dir";
+/// Where a reader mounts the claim of the scheduled backups, as their CronJob does.
+pub const BACKUPS: &str = "/backups";
 /// The time after which Kubernetes stops a reader that nobody has deleted, in seconds.
 const LIFETIME: u32 = 3600;
 
@@ -34,18 +37,22 @@ impl Template {
         Some(["/scheduler".into(), "backup".into(), "--position".into(), store])
     }
 
-    /// The reader for a replica's claim. It runs on the `node` of that replica, because most volumes can be attached to
-    /// only one. It has none of the scheduler's labels, so no Service selects it.
-    pub fn reader(&self, replica: &str, node: Option<&str>, image: Option<&str>) -> Value {
+    /// Where the scheduler mounted its claim.
+    pub fn data_folder(&self) -> Option<&str> {
+        self.container()["volumeMounts"].as_array()?.iter().find(|mount| mount["name"] == VOLUME)?["mountPath"].as_str()
+    }
+
+    /// The reader that mounts `claim` at `folder`. If a pod uses the claim, `node` must be its node, because most volumes
+    /// can be attached to only one. The reader has none of the scheduler's labels, so no Service selects it.
+    pub fn reader(&self, (claim, folder): (&str, &str), node: Option<&str>, image: Option<&str>) -> Value {
         let (pod, container) = (&self.0, self.container());
-        let mounts = container["volumeMounts"].as_array().into_iter().flatten();
-        let data = mounts.into_iter().find(|mount| mount["name"] == VOLUME).map(|mount| &mount["mountPath"]);
         json!({
             "apiVersion": "v1",
             "kind": "Pod",
             "metadata": {"generateName": "dapr-store-reader-", "labels": {"app": "dapr-store-reader"}},
             "spec": {
                 "nodeName": node,
+                "nodeSelector": node.is_none().then(|| &pod["nodeSelector"]),
                 "restartPolicy": "Never",
                 "activeDeadlineSeconds": LIFETIME,
                 "terminationGracePeriodSeconds": 1,
@@ -63,10 +70,10 @@ impl Template {
                     // This waits for input that never comes, and so keeps the container running.
                     "command": ["/scheduler", "restore", "--check"],
                     "stdin": true,
-                    "volumeMounts": [{"name": "data", "mountPath": data, "readOnly": true}, {"name": "tmp", "mountPath": "/tmp"}],
+                    "volumeMounts": [{"name": "data", "mountPath": folder, "readOnly": true}, {"name": "tmp", "mountPath": "/tmp"}],
                 }],
                 "volumes": [
-                    {"name": "data", "persistentVolumeClaim": {"claimName": format!("{VOLUME}-{replica}"), "readOnly": true}},
+                    {"name": "data", "persistentVolumeClaim": {"claimName": claim, "readOnly": true}},
                     {"name": "tmp", "emptyDir": {}},
                 ],
             },
@@ -100,7 +107,7 @@ mod tests {
     fn a_reader_has_the_image_that_last_wrote_the_store_and_cannot_change_it() {
         assert!(Template::last_of_ours(vec![revision(1, "")]).is_none());
         let template = Template::last_of_ours(vec![revision(3, "rust"), revision(2, "rust"), revision(4, "")]).unwrap();
-        let container = &template.reader("s-1", None, None)["spec"]["containers"][0];
+        let container = &template.reader(("s-1", template.data_folder().unwrap()), None, None)["spec"]["containers"][0];
         assert_eq!(container["image"], "scheduler:3");
         assert_eq!(container["volumeMounts"][0], json!({"name": "data", "mountPath": "/data/", "readOnly": true}));
         assert_eq!(template.backup_command("s-1").unwrap()[3], "--store=/data/dapr/s-1/jobs.redb");

@@ -2,6 +2,7 @@
 //! Nothing here does I/O or reads a clock.
 
 pub mod actors;
+pub mod aftermath;
 pub mod app;
 pub mod backup;
 pub mod check;
@@ -18,6 +19,7 @@ pub mod repository;
 pub mod restart;
 #[cfg(test)]
 pub mod sample;
+pub mod saved_values;
 pub mod traffic;
 pub mod trend;
 pub mod usage;

@@ -71,7 +71,7 @@ pub fn survey(objects: impl IntoIterator<Item = Value>) -> Survey {
 
 /// Empty evidence for the health of apps: no sidecar has answered, and there are no Events, Services or jobs.
 pub fn evidence() -> Evidence {
-    let (answers, events, services, stopped, surroundings) = Default::default();
+    let (answers, events, services, stopped, identity, surroundings) = Default::default();
     Evidence {
         now: now(),
         answers,
@@ -79,6 +79,7 @@ pub fn evidence() -> Evidence {
         services: Ok(services),
         jobs: Ok(Jobs::default()),
         stopped,
+        identity,
         surroundings,
     }
 }

@@ -7,6 +7,8 @@ use super::output::words::span;
 
 /// For how long the web pages remember.
 pub const REMEMBERED: SignedDuration = SignedDuration::from_mins(15);
+/// For how long after their last failure requests count as failing, if no success follows.
+const CURRENT: SignedDuration = SignedDuration::from_mins(1);
 
 /// The requests between two readings.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -57,10 +59,14 @@ impl Point {
 }
 
 impl Errors {
+    pub fn goes_on(self, now: Timestamp) -> bool {
+        !self.has_ended && now.duration_since(self.last) < CURRENT
+    }
+
     pub fn cell(self, now: Timestamp) -> Cell {
         let [began, last] = [self.began, self.last].map(|time| time.strftime("%H:%M:%S"));
         let (before, over) = if self.may_be_older { ("before ", "over ") } else { ("", "") };
-        if self.has_ended {
+        if !self.goes_on(now) {
             return Cell::toned(format!("{before}{began}, until {last}"), Tone::Muted);
         }
         Cell::toned(format!("{before}{began} ({over}{})", span(now.duration_since(self.began))), Tone::Bad)
@@ -68,13 +74,13 @@ impl Errors {
 }
 
 impl Trend {
-    /// Adds the newest point. `watched` is the time since which the sidecars have been read without a long break.
-    pub fn push(&mut self, point: Point, watched: Timestamp) {
+    /// Adds the newest point. `may_be_older` says that it is the first after a break, and that errors came before it.
+    pub fn push(&mut self, point: Point, may_be_older: bool) {
         match (&mut self.errors, point.errors.map(|part| part > 0.0)) {
             (Some(run), Some(true)) if !run.has_ended => run.last = point.to,
             (run, Some(true)) => {
                 let (began, last) = (point.from, point.to);
-                *run = Some(Errors { began, may_be_older: began <= watched, last, has_ended: false });
+                *run = Some(Errors { began, may_be_older, last, has_ended: false });
             }
             (Some(run), Some(false)) => run.has_ended = true,
             _ => {}

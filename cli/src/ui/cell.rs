@@ -2,6 +2,7 @@
 
 use maud::{Markup, html};
 
+use super::options::Options;
 use crate::core::output::view::Tone;
 use crate::core::output::words::escaped;
 use crate::core::output::words::printable;
@@ -16,8 +17,9 @@ pub fn class(tone: Tone) -> Option<&'static str> {
     }
 }
 
-/// Renders a text. A command in backticks is set as code, which one click selects.
-pub fn prose(text: &str) -> Markup {
+/// Renders a fix. A command in backticks is set as code, which one click selects. Other texts may quote users, whose
+/// backticks must not look like our commands.
+pub fn advice(text: &str) -> Markup {
     let text = printable(text);
     let parts: Vec<_> = text.split('`').collect();
     let is_command = |part: &str| ["kubectl ", "helm ", "dapr "].iter().any(|program| part.starts_with(program));
@@ -29,8 +31,18 @@ pub fn prose(text: &str) -> Markup {
     } }
 }
 
-/// Builds the URL path of a page from its segments, which are percent-encoded. `root` is the secret path prefix of all
-/// pages, and ends with a slash.
-pub fn link(root: &str, parts: &[impl AsRef<str>]) -> String {
-    root.to_owned() + &parts.iter().map(|part| escaped(part.as_ref())).collect::<Vec<_>>().join("/")
+/// The namespace in the path of a page about one object, such as `apps/shop/cart`.
+pub fn namespace_in(path: &[String]) -> Option<&String> {
+    path.get(1).filter(|_| path.len() > 2)
+}
+
+/// Builds the URL of a page from the segments of its path, which are percent-encoded. `root` is the secret path prefix
+/// of all pages, and ends with a slash. The lasting `options` carry over, and a chosen namespace follows the object.
+pub fn link(root: &str, path: &[String], options: &Options) -> String {
+    let mut options = options.lasting();
+    if let Some(namespace) = namespace_in(path).filter(|_| !options.namespace.is_empty()) {
+        options.namespace.clone_from(namespace);
+    }
+    let path = path.iter().map(|part| escaped(part)).collect::<Vec<_>>().join("/");
+    format!("{root}{path}{}", options.query().trim_end_matches('?'))
 }

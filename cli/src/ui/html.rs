@@ -4,7 +4,7 @@
 use jiff::Timestamp;
 use maud::{DOCTYPE, Markup, html};
 
-use super::cell::{class, prose};
+use super::cell::{advice, class};
 use super::kept::{Latest, STALE};
 use super::options::Options;
 use super::table::table;
@@ -15,6 +15,7 @@ use crate::core::output::words::{printable, when};
 const REFRESH: u8 = 15;
 /// The interval in seconds at which a page reloads itself while a part of it lacks its first reading.
 const REFRESH_SOON: u8 = 2;
+pub const NOT_FOUND: &str = "Not found";
 /// The navigation menu: the path of each page, relative to the secret base path, and its title.
 const MENU: [(&str, &str); 9] = [
     ("", "Overview"),
@@ -33,8 +34,10 @@ pub struct Frame<'a> {
     pub base: &'a str,
     /// The URL of the API server, which the footer shows.
     pub server: &'a str,
-    /// The namespace to which the pages are restricted; `None` if they may show all.
+    /// The namespace that the page shows; `None` for all.
     pub scope: Option<&'a str>,
+    /// Whether the user cannot choose another namespace.
+    pub is_fixed: bool,
     pub title: &'a str,
     pub options: &'a Options,
     pub read: Option<Timestamp>,
@@ -45,29 +48,43 @@ pub struct Frame<'a> {
 }
 
 impl Frame<'_> {
+    /// The seconds after which the page reloads itself, if it does.
+    fn refresh(&self) -> Option<u8> {
+        let is_still = self.options.paused || self.is_snapshot;
+        if self.is_pending { Some(REFRESH_SOON) } else { (!is_still).then_some(REFRESH) }
+            .filter(|_| !self.options.typing)
+    }
+
+    /// The form of the filter. A page that reloads itself has a link to it instead, because a reload erases what is typed.
+    fn filter(&self) -> Markup {
+        let (options, namespace) = (self.options, self.scope.unwrap_or("All namespaces"));
+        html! { @if self.refresh().is_some() {
+            a.filter href={ (options.query()) "&typing=true" } { "Filter: " (printable(&options.q)) span.muted { (printable(namespace)) } }
+        } @else { form role="search" {
+            input type="search" name="q" value=(options.q) placeholder="Filter" aria-label="Filter" autofocus[options.typing];
+            @if !self.is_fixed {
+                input type="search" name="namespace" value=(options.namespace) placeholder=(namespace) aria-label="Namespace";
+            }
+            @if options.paused { input type="hidden" name="paused" value="true"; }
+            button { "Show" }
+        } } }
+    }
+
     /// The toolbar beside the title: the filter form on the pages of the menu, the time at which the data was read, and
     /// a link to pause the reloading or to read a snapshot again.
     fn tools(&self, now: Timestamp) -> Markup {
         let options = self.options;
         let toggled = Options { paused: !options.paused, ..options.clone() }.query();
         html! {
-            @if MENU.iter().any(|(_, title)| *title == self.title) {
-                form role="search" {
-                    input type="search" name="q" value=(options.q) placeholder="Filter" aria-label="Filter";
-                    @if self.scope.is_none() {
-                        input type="search" name="namespace" value=(options.namespace) placeholder="All namespaces" aria-label="Namespace";
-                    }
-                    @if options.paused { input type="hidden" name="paused" value="true"; }
-                    button { "Show" }
-                }
-            }
+            @if self.title == NOT_FOUND || MENU.iter().any(|(_, title)| *title == self.title) { (self.filter()) }
             span.muted {
                 @if let Some(time) = self.read.filter(|_| self.is_snapshot) {
                     "Snapshot of " (time.strftime("%Y-%m-%d %H:%M:%S UTC")) " · "
                     a href={ (options.query()) "&again=true" } { "Read again" }
                 } @else {
                     @if let Some(time) = self.read { "Read " (when(time, now)) ", at " (time.strftime("%H:%M:%S UTC")) " · " }
-                    a href=(toggled) { @if options.paused { "Resume refresh" } @else { "Pause refresh" } }
+                    @if options.typing { a href=(options.query()) { "Close filter" } }
+                    @else { a href=(toggled) { @if options.paused { "Resume refresh" } @else { "Pause refresh" } } }
                 }
             }
         }
@@ -76,15 +93,13 @@ impl Frame<'_> {
     /// The complete HTML document, with `content` inside the frame.
     pub fn around(&self, content: &Markup, now: Timestamp) -> Markup {
         let lasting = self.options.lasting().query();
-        let is_still = self.options.paused || self.is_snapshot;
-        let refresh = if self.is_pending { Some(REFRESH_SOON) } else { (!is_still).then_some(REFRESH) };
         html! {
             (DOCTYPE)
             html lang="en" {
                 head {
                     meta charset="utf-8";
                     meta name="viewport" content="width=device-width, initial-scale=1";
-                    @if let Some(seconds) = refresh { meta http-equiv="refresh" content=(seconds); }
+                    @if let Some(seconds) = self.refresh() { meta http-equiv="refresh" content=(seconds); }
                     title { (self.title) " · Dapr" }
                     link rel="stylesheet" href={ (self.base) "style.css" };
                     link rel="icon" href="data:,";
@@ -109,7 +124,7 @@ impl Frame<'_> {
 
 /// Renders the part of a page that comes from one reading, after a warning if that is stale or a newer one has failed.
 pub fn part<T>(latest: &Latest<T>, content: impl FnOnce(&T) -> Markup) -> Markup {
-    let (now, error) = (Timestamp::now(), latest.error.as_deref().map(prose));
+    let (now, error) = (Timestamp::now(), latest.error.as_deref().map(printable));
     html! { @if let Some((value, time)) = latest.value.as_deref().zip(latest.time) {
         @if error.is_some() || now.duration_since(time) >= STALE {
             p.stale { "What follows was read " (when(time, now)) @if let Some(error) = error { "; since then: " (error) } "." }
@@ -121,7 +136,9 @@ pub fn part<T>(latest: &Latest<T>, content: impl FnOnce(&T) -> Markup) -> Markup
 pub fn blocks(blocks: &[Block], options: &Options, root: &str) -> Markup {
     html! { @for block in blocks { @match block {
         Block::Heading(title) => { h2 { (title) } }
-        Block::Note(note) => { p class=[class(note.tone)] { (prose(&note.text)) } }
+        Block::Note(note) => { p class=[class(note.tone)] {
+            @if note.text.starts_with("fix: ") { (advice(&note.text)) } @else { (printable(&note.text)) }
+        } }
         Block::Table { columns, rows } => { (table(columns, rows, &|_, _| html! {}, options, root)) }
     } } }
 }
@@ -137,13 +154,28 @@ mod tests {
         let text = "\"><script>&/";
         let rows = vec![vec![Cell::app(text, text)]];
         let filter = Options { q: text.into(), namespace: text.into(), sort: text.into(), ..Options::default() };
-        let note = Block::note(format!("`kubectl {text}`, `a` and `helm b"));
-        let content = blocks(&[note, Block::Table { columns: &["app"], rows }], &filter, "/s/");
+        let note = Block::note(format!("fix: `kubectl {text}`, `a` and `helm b"));
+        let content = blocks(
+            &[note, Block::note("cause: `kubectl delete`"), Block::Table { columns: &["app"], rows }],
+            &filter,
+            "/s/",
+        );
         assert!(content.0.contains("<code>kubectl &quot;&gt;&lt;script&gt;&amp;/</code>, `a` and `helm b<"));
+        assert_eq!(content.0.matches("<code>").count(), 1);
         let (base, server, title, options, read) = ("/s/", "", text, &filter, None);
-        let frame = Frame { base, server, scope: None, title, options, read, is_pending: false, is_snapshot: false };
+        let frame = Frame {
+            base,
+            server,
+            scope: None,
+            is_fixed: false,
+            title,
+            options,
+            read,
+            is_pending: false,
+            is_snapshot: false,
+        };
         let page = frame.around(&content, sample::now()).into_string();
-        assert!(!page.contains("<script") && page.contains("%2F/%22%3E%3Cscript%3E%26%2F\""), "{page}");
+        assert!(!page.contains("<script") && page.contains("%2F/%22%3E%3Cscript%3E%26%2F?namespace=%22"), "{page}");
     }
 
     #[test]

@@ -6,6 +6,7 @@ use crate::core::output::words::escaped;
 
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
+#[expect(clippy::struct_excessive_bools, reason = "switches of the query")]
 pub struct Options {
     /// The search filter: words that a row must all contain, ignoring case.
     pub q: String,
@@ -21,6 +22,9 @@ pub struct Options {
     /// Requests a fresh read of the workflows instead of the cached snapshot. `query` omits it, so that links do not
     /// repeat the read.
     pub again: bool,
+    /// Shows the filter's form, and holds the refresh, which would erase what is typed. `query` omits it, so that the
+    /// next page refreshes again.
+    pub typing: bool,
 }
 
 impl Options {

@@ -7,7 +7,7 @@ use anyhow::{Context as _, Result, anyhow, ensure};
 use axum::Router;
 use axum::extract::{Path, Query, Request, State};
 use axum::middleware::{Next, from_fn_with_state};
-use axum::response::Response;
+use axum::response::{Html, IntoResponse as _, Response};
 use axum::routing::get;
 use futures::FutureExt as _;
 use http::header;
@@ -29,7 +29,7 @@ use crate::core::health::Health;
 use crate::core::history::{self, History};
 use crate::core::output::view::Block;
 use crate::core::output::words::count;
-use crate::core::{self, usage};
+use crate::core::{self, explain, usage};
 use crate::{apps, check, connection, control_plane, health, inventory, jobs};
 
 /// Max number of apps in the map of one namespace.
@@ -48,6 +48,7 @@ pub fn router(site: Site) -> Router {
         .route("/apps/{namespace}/{app_id}", get(app))
         .route("/resources", get(resources))
         .route("/resources/{namespace}/{kind}/{name}", get(resource))
+        .route("/rules/{code}", get(rule))
         .route("/map", get(map))
         .route("/actors", get(|State(site), Query(options)| list(site, "Actors", options, actors)))
         .route("/jobs", get(|State(site), Query(options)| list(site, "Jobs", options, job_list)))
@@ -56,23 +57,28 @@ pub fn router(site: Site) -> Router {
         .route("/workflows", get(snapshots::list))
         .route("/workflows/{namespace}/{app_id}/{id}", get(snapshots::one))
         .route("/style.css", get(async || ([(header::CONTENT_TYPE, "text/css")], include_str!("style.css"))))
-        .fallback(async |State(site): Shared| site.not_found("There is no such page."))
+        .fallback(async |State(site): Shared, Query(options)| site.not_found("There is no such page.", &options))
         .with_state(site.clone())
-        .layer(from_fn_with_state(site, valid_namespace))
+        .layer(from_fn_with_state(site, valid_query))
 }
 
-/// Middleware that answers 404 if the query names an invalid namespace. The name must be checked, because it is
-/// inserted into the paths of requests to the API server.
-async fn valid_namespace(
-    State(site): Shared,
-    Query(options): Query<Options>,
-    request: Request,
-    next: Next,
-) -> Response {
-    match site.scope(&options).map(connection::name) {
-        Some(Err(allowed)) => site.not_found(&format!("That is not the name of a namespace: {allowed}.")),
-        _ => next.run(request).await,
-    }
+/// Middleware that answers 404 if the query is invalid. The name of its namespace must be checked, because it is inserted
+/// into the paths of requests to the API server.
+async fn valid_query(State(site): Shared, request: Request, next: Next) -> Response {
+    let Ok(Query(options)) = Query::<Options>::try_from_uri(request.uri()) else {
+        return site.not_found("The address has a value that no link of these pages has.", &Options::default());
+    };
+    let Some(Err(allowed)) = site.scope(&options).map(connection::name) else { return next.run(request).await };
+    let reason = format!("{} is not the name of a namespace: {allowed}.", options.namespace);
+    site.not_found(&reason, &Options { namespace: String::new(), ..options })
+}
+
+async fn rule(State(site): Shared, Path(code): Path<String>, Query(options): Query<Options>) -> Response {
+    let Some(rule) = rules::Rule::find(&code) else { return site.not_found("No rule has this code.", &options) };
+    let content =
+        html! { pre { (explain::one(rule)) } p.muted { code { "kubectl dapr explain " (rule.code) } " prints this." } };
+    let frame = Frame { is_pending: false, ..site.frame(rule.code, &options, None) };
+    Html(frame.around(&content, Timestamp::now()).into_string()).into_response()
 }
 
 async fn checks(mut cluster: Cluster, scope: Option<String>, former: Option<Arc<Report>>) -> Result<Report> {
@@ -87,15 +93,15 @@ async fn overview(State(site): Shared, Query(options): Query<Options>) -> Respon
     let (scope, reader, now) = (site.scope(&options), site.clone(), Timestamp::now());
     let owned = scope.map(String::from);
     let report = site.checks.visit(scope.unwrap_or_default(), move |it| checks(reader.cluster(), owned.clone(), it));
-    let (history, report) = tokio::join!(site.history(), report);
+    let (history, report) = tokio::join!(site.history(site.scope(&options)), report);
     let content = html! {
         (part(&history, |history| {
             let mut apps = history.apps_in(scope);
             let listed: Vec<_> = apps.broken().filter_map(|app| app.causes.first().cloned()).collect();
             apps.failures.retain(|one| one.app_ids.len() > 1 || !listed.contains(&one.cause));
             html! {
-                p { "Apps: " (apps.summary()) @if let Some(sum) = report.value.as_ref().map(|report| report.summary()) {
-                    " · " a href="#checks" { "Checks" } ": " span class=[class(sum.tone)] { (sum.text) }
+                p { "Apps: " span class=[apps.apps.first().and_then(|worst| class(worst.health.cell().tone))] { (apps.summary()) } @if let Some(sum) = report.value.as_ref().map(|report| report.summary()) {
+                    " · " a href="#checks" { "Control plane" } ": " span class=[class(sum.tone)] { (sum.text) }
                 } }
                 (site.blocks(incomplete(&apps.gaps).as_slice(), &options))
                 h2 { "Requests with errors" }
@@ -103,7 +109,7 @@ async fn overview(State(site): Shared, Query(options): Query<Options>) -> Respon
                 (site.blocks(&apps.broken_view(BROKEN_APPS, now), &options))
             }
         }))
-        h2 #checks { "Checks" }
+        h2 #checks { "Checks of the control plane" }
         (part(&report, |report| site.blocks(&report.view(), &options)))
     };
     let is_pending = report.time.and(history.time).is_none();
@@ -112,7 +118,9 @@ async fn overview(State(site): Shared, Query(options): Query<Options>) -> Respon
 
 async fn app_list(State(site): Shared, Query(options): Query<Options>) -> Response {
     let view = |history: &History| history.apps_in(site.scope(&options)).wide_view(Timestamp::now());
-    site.page("Apps", &options, &site.history().await, |history| site.blocks(&view(history), &options))
+    site.page("Apps", &options, &site.history(site.scope(&options)).await, |history| {
+        site.blocks(&view(history), &options)
+    })
 }
 
 /// Reads the sections of an app's page that `describe app` has too, and its Events.
@@ -133,16 +141,16 @@ async fn details(cluster: Cluster, (namespace, app_id): (String, String)) -> Res
 async fn app(State(site): Shared, Path(name): Path<(String, String)>, Query(options): Query<Options>) -> Response {
     let ((namespace, app_id), reader) = (name.clone(), site.clone());
     if !site.shows(&namespace) {
-        return site.not_found(OTHER_NAMESPACE);
+        return site.not_found(OTHER_NAMESPACE, &options);
     }
     let title = format!("{namespace} / {app_id}");
     let details = site.lists.visit(&title, move |_| details(reader.cluster(), name.clone()));
-    let (history, details) = tokio::join!(site.history(), details);
+    let (history, details) = tokio::join!(site.history(Some(&namespace)), details);
     let app = history.value.as_ref().and_then(|history| history.apps.get(&namespace, &app_id));
     // In a large cluster, the reading of all apps may not reach this one. Its health then comes from `details`.
     let known = app.filter(|app| app.health != Health::Unknown);
     if let Some(reason) = details.error.as_ref().filter(|_| app.is_none() && history.value.is_some()) {
-        return site.not_found(reason);
+        return site.not_found(reason, &options);
     }
     let content = html! {
         (part(&history, |history| html! { @if let Some(app) = app {
@@ -150,7 +158,7 @@ async fn app(State(site): Shared, Path(name): Path<(String, String)>, Query(opti
             h2 { "Traffic" }
             (trends::draw(&history.traffic, |(of, id, _), _| (of, id) == (&namespace, &app_id), &options, &site.base))
             h2 { "Map" }
-            (picture::draw(&Graph::new(history, &namespace, &[app], 1), &site.base))
+            (picture::draw(&Graph::new(history, &namespace, &[app], 1), &options, &site.base))
         } }))
         (part(&details, |blocks| html! { @for section in blocks.chunk_by(|_, next| !matches!(next, Block::Heading(_))) {
             @if known.is_none() || section[0] != Block::Heading("Health".into()) { (site.blocks(section, &options)) }
@@ -161,19 +169,21 @@ async fn app(State(site): Shared, Path(name): Path<(String, String)>, Query(opti
 }
 
 async fn resources(State(site): Shared, Query(options): Query<Options>) -> Response {
-    site.page("Resources", &options, &site.history().await, |it| site.blocks(&it.survey.resources_view(), &options))
+    site.page("Resources", &options, &site.history(site.scope(&options)).await, |it| {
+        site.blocks(&it.survey.resources_view(), &options)
+    })
 }
 
 async fn resource(State(site): Shared, Path((namespace, kind, name)): Names, options: Query<Options>) -> Response {
     if !site.shows(&namespace) {
-        return site.not_found(OTHER_NAMESPACE);
+        return site.not_found(OTHER_NAMESPACE, &options);
     }
-    let (history, now, mut blocks) = (site.history().await, Timestamp::now(), Vec::new());
+    let (history, now, mut blocks) = (site.history(Some(&namespace)).await, Timestamp::now(), Vec::new());
     if let Some(history @ History { survey, events, .. }) = history.value.as_deref() {
         let mut all = survey.resources.iter();
         let Some(resource) = all.find(|one| one.namespace == namespace && one.kind == kind && one.name == name) else {
             let gap = survey.gaps.iter().find(|gap| gap.is_of_dapr()).map(|gap| format!("Not known: {gap}."));
-            return site.not_found(&gap.unwrap_or_else(|| format!("There is no {kind} {name}.")));
+            return site.not_found(&gap.unwrap_or_else(|| format!("There is no {kind} {name}.")), &options);
         };
         blocks = usage::view(resource, survey, &history.apps_in(Some(&namespace)), now);
         let is_its = |event: &Event| event.namespace == namespace && event.kind == kind && event.name == name;
@@ -183,7 +193,7 @@ async fn resource(State(site): Shared, Path((namespace, kind, name)): Names, opt
 }
 
 async fn map(State(site): Shared, Query(options): Query<Options>) -> Response {
-    site.page("Map", &options, &site.history().await, |history| {
+    site.page("Map", &options, &site.history(site.scope(&options)).await, |history| {
         let (apps, mut wanted) = (history.apps_in(site.scope(&options)), BTreeMap::<_, Vec<_>>::new());
         for app in apps.apps.iter().filter(|app| options.accepts(&[&app.namespace, &app.app_id])) {
             wanted.entry(app.namespace.as_str()).or_default().push(app);
@@ -192,14 +202,15 @@ async fn map(State(site): Shared, Query(options): Query<Options>) -> Response {
         html! {
             (site.blocks(incomplete(&history.survey.gaps).as_slice(), &options))
             p.muted {
-                "Arrows are calls, thick lines have had traffic, and red ones fail. Labels: rate, errors, p95. "
+                "Arrows are calls, and thick lines have had traffic. Red ones fail, and yellow ones have had errors. "
+                "Labels: rate, errors, p95. "
                 "A thin line is only declared, and a dashed one by a resource without scopes."
             }
             @if unread > 0 { p.warning { "The traffic of " (count(unread, "app")) " is not known." } }
             @for (namespace, apps) in wanted.iter().take(PICTURES) {
                 @let graph = Graph::new(history, namespace, apps, DRAWN_APPS);
                 h2 { (namespace) }
-                (picture::draw(&graph, &site.base))
+                (picture::draw(&graph, &options, &site.base))
                 (trends::draw(&history.traffic, |(of, id, _), _| of == namespace && graph.position(id).is_some(), &options, &site.base))
             }
             @if wanted.is_empty() { p.muted { "No app is found." } }
@@ -209,7 +220,7 @@ async fn map(State(site): Shared, Query(options): Query<Options>) -> Response {
 }
 
 async fn events(State(site): Shared, Query(options): Query<Options>) -> Response {
-    site.page("Events", &options, &site.history().await, |History { survey, events, .. }| {
+    site.page("Events", &options, &site.history(site.scope(&options)).await, |History { survey, events, .. }| {
         let table = event::view(events, survey, |_| true, Timestamp::now());
         site.blocks(&incomplete(&survey.gaps).into_iter().chain([table]).collect::<Vec<_>>(), &options)
     })
@@ -220,7 +231,7 @@ async fn list<F>(site: Arc<Site>, title: &str, options: Options, read: fn(Cluste
 where
     F: Future<Output = Result<Vec<Block>>> + Send + 'static,
 {
-    drop(site.history());
+    drop(site.history(site.scope(&options)));
     let (scope, reader) = (site.scope(&options).map(String::from), site.clone());
     let latest = site.lists.visit(&format!("{title} {scope:?}"), move |_| read(reader.cluster(), scope.clone()));
     site.page(title, &options, &latest.await, |blocks| site.blocks(blocks, &options))

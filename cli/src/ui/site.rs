@@ -11,8 +11,7 @@ use http::StatusCode;
 use jiff::Timestamp;
 use maud::{Markup, html};
 
-use super::cell::prose;
-use super::html::{self, Frame};
+use super::html::{self, Frame, NOT_FOUND};
 use super::kept::{Kept, Latest};
 use super::options::Options;
 use crate::cluster::Cluster;
@@ -21,6 +20,7 @@ use crate::core::check::Report;
 use crate::core::facts::seen::Unseen;
 use crate::core::history::History;
 use crate::core::output::view::Block;
+use crate::core::output::words::printable;
 use crate::core::workflow::Workflows;
 use crate::health::{self, Asked};
 use crate::{inventory, traffic};
@@ -37,10 +37,18 @@ const PAGE_PERIOD: Duration = Duration::from_secs(30);
 pub type Shared = State<Arc<Site>>;
 pub type Names = Path<(String, String, String)>;
 
+/// The namespaces that the pages show.
+pub enum Reach {
+    All,
+    /// The user may not read all at once, so the pages show the chosen one, and at first that of the context.
+    OneAtATime,
+    /// Only the one that `--namespace` names.
+    Fixed,
+}
+
 pub struct Site {
     cluster: Cluster,
-    /// The namespace to which the pages are restricted; `None` if they may show all.
-    scope: Option<String>,
+    reach: Reach,
     /// The secret path prefix of all pages.
     pub base: String,
     /// The value of `--timeout`, which replaces all default timeouts.
@@ -54,10 +62,10 @@ pub struct Site {
 }
 
 impl Site {
-    pub fn new(cluster: Cluster, scope: Option<String>, base: String, timeout: Option<Duration>) -> Self {
+    pub fn new(cluster: Cluster, reach: Reach, base: String, timeout: Option<Duration>) -> Self {
         let (history, workflows) = (Kept::new(PERIOD, LINGER), Kept::new(Duration::MAX, Duration::ZERO));
         let (checks, lists) = (Kept::new(PAGE_PERIOD, Duration::ZERO), Kept::new(PAGE_PERIOD, Duration::ZERO));
-        Self { cluster, scope, base, timeout, history, checks, lists, workflows }
+        Self { cluster, reach, base, timeout, history, checks, lists, workflows }
     }
 
     /// The cluster with a fresh deadline for one reading. By default, it asks further sidecars for a third of the time.
@@ -68,13 +76,15 @@ impl Site {
     }
 
     /// Keeps the reading of the apps going, and returns a future of its latest result, which need not be awaited.
-    pub fn history(self: &Arc<Self>) -> impl Future<Output = Latest<History>> + use<> {
-        let site = self.clone();
-        self.history.visit("", move |former| site.clone().read(former))
+    /// The reading covers at least the namespace `scope`.
+    pub fn history(self: &Arc<Self>, scope: Option<&str>) -> impl Future<Output = Latest<History>> + use<> {
+        let scope = scope.filter(|_| !matches!(self.reach, Reach::All));
+        let (site, owned) = (self.clone(), scope.map(String::from));
+        self.history.visit(scope.unwrap_or_default(), move |former| site.clone().read(owned.clone(), former))
     }
 
-    async fn read(self: Arc<Self>, former: Option<Arc<History>>) -> Result<History> {
-        let (scope, began) = (self.scope.as_deref(), Instant::now());
+    async fn read(self: Arc<Self>, scope: Option<String>, former: Option<Arc<History>>) -> Result<History> {
+        let (scope, began) = (scope.as_deref(), Instant::now());
         let survey = inventory::survey(&self.cluster(), scope).await;
         if let Some(reason) = survey.gap("pods").filter(|reason| !matches!(reason, Unseen::Forbidden(_))) {
             bail!("cannot list the pods: {reason}");
@@ -85,20 +95,27 @@ impl Site {
         let pods: Vec<_> = survey.pods.iter().take(MEASURED).collect();
         let evidence = Box::pin(health::evidence(&cluster, &survey, scope, asked));
         let (evidence, scrapes) = tokio::join!(evidence, traffic::scrape_all(&cluster, &pods));
+        let unread = scrapes.iter().all(|(it, _)| it.is_err()).then(|| scrapes.first()?.0.clone().err()).flatten();
         let scrapes = scrapes.into_iter().map(|(it, at)| Some((Timestamp::now() - at.elapsed(), Arc::new(it.ok()?))));
-        Ok(History::new(former.as_deref(), survey, evidence, scrapes.collect()))
+        let mut history = History::new(former.as_deref(), survey, evidence, scrapes.collect());
+        history.traffic.unread = unread;
+        Ok(history)
     }
 
-    /// The namespace that a page lists: the one to which the site is restricted, or else the one in the query. `None`
-    /// for all.
+    /// The namespace that a page lists; `None` for all.
     pub fn scope<'a>(&'a self, options: &'a Options) -> Option<&'a str> {
-        self.scope.as_deref().or(Some(&*options.namespace).filter(|namespace| !namespace.is_empty()))
+        match (&self.reach, &*options.namespace) {
+            (Reach::All, "") => None,
+            (Reach::Fixed, _) | (Reach::OneAtATime, "") => Some(&self.cluster.namespace),
+            (_, chosen) => Some(chosen),
+        }
     }
 
     /// Whether the pages may show this namespace. It must also be a valid name, because it is inserted into the paths
     /// of requests to the API server.
     pub fn shows(&self, namespace: &str) -> bool {
-        connection::name(namespace).is_ok() && self.scope.as_ref().is_none_or(|scope| scope == namespace)
+        connection::name(namespace).is_ok()
+            && (!matches!(self.reach, Reach::Fixed) || self.cluster.namespace == namespace)
     }
 
     pub fn blocks(&self, blocks: &[Block], options: &Options) -> Markup {
@@ -106,8 +123,9 @@ impl Site {
     }
 
     pub fn frame<'a>(&'a self, title: &'a str, options: &'a Options, read: Option<Timestamp>) -> Frame<'a> {
-        let (base, server, scope) = (&self.base, &self.cluster.server, self.scope.as_deref());
-        Frame { base, server, scope, title, options, read, is_pending: read.is_none(), is_snapshot: false }
+        let (base, server, scope) = (&self.base, &self.cluster.server, self.scope(options));
+        let is_fixed = matches!(self.reach, Reach::Fixed);
+        Frame { base, server, scope, is_fixed, title, options, read, is_pending: read.is_none(), is_snapshot: false }
     }
 
     /// The page whose whole content comes from one reading.
@@ -115,9 +133,9 @@ impl Site {
         respond(&self.frame(title, options, latest.time), latest, &html::part(latest, show))
     }
 
-    pub fn not_found(&self, reason: &str) -> Response {
-        let (options, now) = (&Options { paused: true, ..Options::default() }, Timestamp::now());
-        let page = self.frame("Not found", options, Some(now)).around(&html! { p { (prose(reason)) } }, now);
+    pub fn not_found(&self, reason: &str, options: &Options) -> Response {
+        let now = Timestamp::now();
+        let page = self.frame(NOT_FOUND, options, Some(now)).around(&html! { p { (printable(reason)) } }, now);
         (StatusCode::NOT_FOUND, Html(page.into_string())).into_response()
     }
 }

@@ -61,7 +61,7 @@ pub async fn list(State(site): Shared, Query(options): Query<Options>) -> Respon
 
 pub async fn one(State(site): Shared, Path((namespace, app_id, id)): Names, options: Query<Options>) -> Response {
     if !site.shows(&namespace) {
-        return site.not_found("These pages do not show this namespace.");
+        return site.not_found("These pages do not show this namespace.", &options);
     }
     show(&site, &options, Some(&namespace), Some((app_id, id))).await
 }

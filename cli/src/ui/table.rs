@@ -2,9 +2,10 @@
 
 use maud::{Markup, html};
 
-use super::cell::{class, link, prose};
+use super::cell::{advice, class, link, namespace_in};
 use super::options::Options;
 use crate::core::output::view::Cell;
+use crate::core::output::words::printable;
 
 /// Max number of table rows on one page.
 const ROWS: usize = 200;
@@ -32,11 +33,17 @@ fn order(text: &str) -> Vec<(String, u64)> {
 /// Renders one cell. It carries its column's name in `data-column`, which the style sheet shows beside the value on a
 /// narrow screen.
 fn cell(cell: &Cell, column: &str, plot: &Markup, options: &Options, root: &str) -> Markup {
-    let (text, length) = (prose(&cell.text), cell.text.len());
+    let text = if column == "fix" {
+        advice(&cell.text)
+    } else {
+        html! { (printable(&cell.text)) }
+    };
+    let length = cell.text.len();
     let is_long = length > 40 || (length > 32 && cell.text.contains(' '));
     let narrowed = || Options { namespace: cell.text.clone(), page: 0, ..options.clone() }.query();
-    let page =
-        (!cell.link.is_empty()).then(|| link(root, &cell.link)).or_else(|| (column == "namespace").then(narrowed));
+    let page = (!cell.link.is_empty())
+        .then(|| link(root, &cell.link, options))
+        .or_else(|| (column == "namespace").then(narrowed));
     html! {
         td class=[class(cell.tone)] data-column=(column) {
             (plot)
@@ -58,7 +65,7 @@ fn head(column: &str, options: &Options) -> Markup {
 /// The namespace that a row is about: the one in its column `namespace`, or else that of the first page it links to.
 fn namespace<'a>(columns: &[&str], row: &'a [Cell]) -> Option<&'a String> {
     let named = columns.iter().position(|column| *column == "namespace").map(|at| &row[at].text);
-    named.or_else(|| row.iter().find_map(|cell| cell.link.get(1)))
+    named.or_else(|| row.iter().find_map(|cell| namespace_in(&cell.link)))
 }
 
 pub fn table(columns: &[&str], rows: &[Vec<Cell>], plot: &Plot<'_>, options: &Options, root: &str) -> Markup {
@@ -92,7 +99,7 @@ pub fn table(columns: &[&str], rows: &[Vec<Cell>], plot: &Plot<'_>, options: &Op
                 }
             }
         } @else {
-            p.muted { "No row matches the filter." }
+            p.muted { @if options.q.is_empty() { "None in this namespace." } @else { "No row matches the filter." } }
         }
     }
 }

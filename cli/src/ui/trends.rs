@@ -39,7 +39,7 @@ fn plot(trend: &Trend, value: fn(&Point) -> Option<f64>, least: f64, now: Timest
 pub fn draw(traffic: &Trends, filter: impl Fn(&Link, &Trend) -> bool, options: &Options, root: &str) -> Markup {
     let now = Timestamp::now();
     let mut wanted: Vec<_> = traffic.all.iter().filter(|(link, trend)| filter(link, trend)).collect();
-    wanted.sort_by_key(|(_, trend)| Reverse(trend.errors.map(|run| !run.has_ended)));
+    wanted.sort_by_key(|(_, trend)| Reverse(trend.errors.map(|run| run.goes_on(now))));
     let rows = wanted.iter().map(|((namespace, app_id, peer), trend)| {
         let name = [&peer.name].into_iter().chain(&peer.topic).filter(|name| !name.is_empty()).cloned();
         let name = Cell::or_none(name.reduce(|name, topic| format!("{name} / {topic}")));
@@ -56,10 +56,12 @@ pub fn draw(traffic: &Trends, filter: impl Fn(&Link, &Trend) -> bool, options: &
         "p95" => plot(wanted[row].1, |point| point.p95_ms, 0.0, now),
         _ => html! {},
     };
-    let none = if traffic.all.is_empty() {
-        "No rates are known yet. They need two readings with requests between them."
-    } else {
-        "No such requests were measured."
+    let none = match &traffic.unread {
+        Some(reason) => format!("No rates are known, because the sidecars' metrics cannot be read: {reason}."),
+        None if traffic.all.is_empty() => {
+            "No rates are known yet. They need two readings with requests between them.".into()
+        }
+        None => "No such requests were measured.".into(),
     };
     html! { @if wanted.is_empty() { p.muted { (none) } } @else { (table(&COLUMNS, &rows.collect::<Vec<_>>(), &plots, options, root)) } }
 }

@@ -77,3 +77,45 @@ fn a_terminated_backup_leaves_no_key_behind() {
     Command::new("/bin/sh").args(["-c", &format!("kill {}", backup.id())]).status().unwrap();
     assert_eq!((backup.wait().unwrap().code(), has_key()), (Some(2), false));
 }
+
+fn sentry(trust_domain: &str) -> Value {
+    let metadata = json!({"name": "dapr-sentry-0", "namespace": "platform", "labels": {"app": "dapr-sentry"}});
+    let container = json!({"name": "dapr-sentry", "args": ["--trust-domain", trust_domain]});
+    json!({"kind": "Pod", "metadata": metadata, "spec": {"containers": [container]}})
+}
+
+#[test]
+fn a_restore_names_the_values_to_install_with_and_ends_with_the_pods_that_are_cut_off() {
+    let folder = tempfile::tempdir().unwrap();
+    let said = |world: World, command: &str| {
+        let (code, text) =
+            run(ApiServer::start(world).dapr(command).env("DAPR_NAMESPACE", "platform").current_dir(&folder));
+        assert_eq!(code, 0, "{text}");
+        text
+    };
+    let mut release = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
+    serde_json::to_writer(
+        &mut release,
+        &json!({"config": {"dapr_scheduler": {"replicas": 5, "etcdClientPassword": "Zq"}}}),
+    )
+    .unwrap();
+    let release = BASE64_STANDARD.encode(BASE64_STANDARD.encode(release.finish().unwrap()));
+    let labels = json!({"owner": "helm", "status": "deployed", "name": "plane"});
+    let annotations = json!({"meta.helm.sh/release-name": "plane"});
+    let mut before = installed();
+    before.objects.extend([
+        sentry("shop.example"),
+        json!({"kind": "Deployment", "metadata": {"name": "dapr-sentry", "namespace": "platform", "annotations": annotations}}),
+        json!({"kind": "Secret", "metadata": {"name": "v1", "namespace": "platform", "labels": labels}, "data": {"release": release}}),
+    ]);
+    said(before, "backup monday --only ca");
+    let values = std::fs::read_to_string(folder.path().join("monday/values.yaml")).unwrap();
+    assert!(values.contains("replicas: 5") && values.contains("shop.example") && !values.contains("Zq"), "{values}");
+    assert_has(&said(World::default(), "restore monday"), &["--values monday/values.yaml", "etcdClientPassword"]);
+
+    let mut cart = crate::shop::app_pod("cart-0", "cart", "");
+    cart["spec"]["containers"][0]["env"] = json!([{"name": "DAPR_CONTROLPLANE_TRUST_DOMAIN", "value": "shop.example"}]);
+    let after = World { objects: vec![sentry("cluster.local"), cart], ..World::default() };
+    let restart = "kubectl dapr restart --namespace shop --app cart";
+    assert_has(&said(after, "restore monday"), &["is cluster.local, but was shop.example", "shop/cart-0", restart]);
+}

@@ -53,6 +53,7 @@ fn assert_readable(browser: &mut Chromium, page: &str) {
     for width in [400, 1280] {
         browser.resize(width);
         assert_eq!(browser.evaluate("document.documentElement.scrollWidth <= innerWidth"), true, "{page}, {width}");
+        browser.screenshot(&format!("{page}-{width}"));
     }
 }
 
@@ -67,6 +68,8 @@ fn each_page_is_reached_by_its_link_is_readable_in_both_themes_and_loads_nothing
         ("cart", 200, "withheld from cart-0, cart-1"),
         ("Resources", 200, "shop Component orders state.in-memory billing"),
         ("orders", 200, "Apps that get it"),
+        ("Resources", 200, "Findings"),
+        ("DAPR", 200, "kubectl dapr explain DAPR"),
         ("Map", 200, "pubsub.in-memory"),
         ("billing", 200, "its scopes are cart"),
         ("Actors", 200, "no actor state store"),
@@ -103,7 +106,9 @@ fn the_text_of_users_stays_text() {
     browser.enter(text);
     // The cause of `billing` quotes it too.
     assert_eq!((browser.count("img"), browser.count("tbody tr")), (0, 2));
-    assert_eq!(browser.evaluate("document.querySelector('input').value"), text);
+    browser.follow("Filter");
+    assert_eq!(browser.evaluate("document.activeElement.value"), text);
+    assert_eq!(browser.count("meta[http-equiv]"), 0, "a refresh would erase what is typed");
 }
 
 #[test]
@@ -176,14 +181,14 @@ fn sorting_the_namespace_and_the_pause_are_kept() {
     let (ui, mut browser) = (Ui::serve(world), Chromium::start());
     browser.open(&format!("{}apps", ui.address));
     assert_eq!([browser.count("tbody tr"), browser.count("meta[http-equiv]")], [4, 1]);
-    for link in ["Pause refresh", "shop", "Overview", "Apps", "app", "app"] {
+    for link in ["Pause refresh", "shop", "cart", "Overview", "Apps", "app", "app"] {
         browser.follow(link);
     }
     let column = browser.evaluate("[...document.querySelectorAll('[data-column=app]')].map(cell => cell.textContent)");
     assert_eq!((column, browser.count("meta[http-equiv]")), (json!(["cart", "billing", "archive"]), 0));
-    for path in ["none", "apps?namespace=a/b"] {
+    for path in ["none", "apps?namespace=a/b", "apps?page=abc", "apps/shop/none"] {
         assert_eq!(browser.open(&format!("{}{path}", ui.address)), 404);
-        assert_has(&browser.text(), &["Not found"]);
+        assert_has(&browser.text(), &["Not found", "Filter", "Pause refresh"]);
     }
 }
 
@@ -238,7 +243,7 @@ fn an_open_page_learns_what_fails_since_when_and_how_badly_and_still_shows_it_wi
     for link in ["desk", "Map"] {
         browser.follow(link);
         assert_has(&browser.text(), &["Order error · actor type", "/s · 100.0%", "degraded · CallsFail", failure[0]]);
-        assert_eq!(browser.count("svg path.fails"), 1);
+        assert_eq!([browser.count("svg path.fails"), browser.count("svg a[href$=actors]")], [1, 1]);
         assert_readable(&mut browser, &format!("outage-{}", link.to_lowercase()));
     }
 

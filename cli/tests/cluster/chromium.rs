@@ -119,8 +119,9 @@ impl Chromium {
         self.load(|browser| drop(browser.evaluate(&format!("{link}.dispatchEvent(new MouseEvent('click'))"))))
     }
 
-    /// Replaces the text in the page's only field, and presses Enter.
+    /// Opens the filter, replaces the text in its first field, and presses Enter.
     pub fn enter(&mut self, text: &str) -> u64 {
+        self.follow("Filter");
         self.evaluate("document.querySelector('input').select()");
         self.call("Input.insertText", &json!({ "text": text }));
         let key = json!({"type": "keyDown", "key": "Enter", "text": "\r", "windowsVirtualKeyCode": 13});

@@ -58,5 +58,5 @@ fn an_app_with_actors_but_no_store_has_a_finding_and_is_no_host() {
         "{text}"
     );
     let (_, text) = run(&mut ApiServer::start(shop::world()).dapr("actors --timeout 10m"));
-    assert_has(&text, &["No actor type has a host.", "no actor state store (DAPR1017): shop/cart."]);
+    assert_has(&text, &["No host is found in what could be read.", "no actor state store (DAPR1017): shop/cart."]);
 }

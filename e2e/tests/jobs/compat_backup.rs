@@ -1,4 +1,5 @@
-//! Backups of the scheduler, by `kubectl exec` and by the chart's CronJob, are restored after all its volumes are lost.
+//! Backups of the scheduler, by `kubectl exec` and by the chart's CronJob, are restored after all its volumes and that
+//! CronJob are lost.
 
 use std::fs::File;
 use std::path::Path;
@@ -17,6 +18,8 @@ use programs::command::{output, output_with_input};
 use quickstart::jobs::{Arrivals, arrivals_at};
 use serde_json::{Value, json};
 use tokio::task::spawn_blocking;
+
+use crate::plugin::compat_check::messages;
 
 e2e::tests! {
     NEW_INSTALLATION.values(values).with(&[PolicyController]).timed().about(&[Scheduler]) => [
@@ -47,16 +50,11 @@ fn create(cluster: &Cluster, object: &str) -> Result<()> {
         .map(drop)
 }
 
-/// Runs `backup` or `restore` in a Job from the CronJob's template, and returns its log.
-fn run_job(cluster: &Cluster, command: &str) -> Result<String> {
-    let from = "--from=cronjob/dapr-scheduler-backup";
-    let template = kubectl(cluster, &["create", "job", command, from, "--dry-run=client", "--output=json"])?;
-    let patch = json!([{ "op": "replace", "path": "/spec/template/spec/containers/0/args/0", "value": command }]);
-    let mut change = cluster.kubectl_command(["patch", "--local", "--filename=-", "--output=json", "--type=json"]);
-    create(cluster, &output_with_input(change.arg("--patch").arg(patch.to_string()), &template)?)?;
-    let job = format!("job/{command}");
-    let completed = kubectl(cluster, &["wait", &job, "--for=condition=Complete", "--timeout=90s"]);
-    let log = kubectl(cluster, &["logs", &job])?;
+/// Runs a Job from the CronJob's template, and returns its log.
+fn run_cron_job(cluster: &Cluster) -> Result<String> {
+    kubectl(cluster, &["create", "job", "backup", "--from=cronjob/dapr-scheduler-backup"])?;
+    let completed = kubectl(cluster, &["wait", "job/backup", "--for=condition=Complete", "--timeout=90s"]);
+    let log = kubectl(cluster, &["logs", "job/backup"])?;
     completed.with_context(|| log.clone()).map(|_| log)
 }
 
@@ -106,7 +104,7 @@ async fn take_backups(trial: &Trial, file: &Path) -> Result<()> {
     traffic.through(Fault::Unnoticed, "a backup is taken", work).await?;
     traffic.end().await?;
     ask(&sidecar, "POST", "later", Some(&json!({ "dueTime": "24h", "data": "b" }))).await?;
-    let log = run_job(&trial.cluster, "backup")?;
+    let log = run_cron_job(&trial.cluster)?;
     ensure!(log.contains("kept: /backups/jobs-"), "{log}");
     Ok(())
 }
@@ -136,10 +134,17 @@ async fn backups_are_restored_before_the_namespace_exists_and_no_finished_tick_c
     namespace_is_gone(&Access::running().await?, APPS).await?;
     // This creates the scheduler again.
     compat::change_values(&values()).await?;
-    let messages = restore(cluster, &file)?;
-    ensure!(messages.contains(", existing: 0\n") && !messages.contains("stored: 0,"), "{messages}");
-    let log = run_job(cluster, "restore")?;
-    ensure!(log.contains("jobs stored: ") && !log.contains("stored: 0,") && !log.contains("existing: 0"), "{log}");
+    let said = restore(cluster, &file)?;
+    ensure!(said.contains(", existing: 0\n") && !said.contains("stored: 0,"), "{said}");
+    kubectl(cluster, &["delete", "cronjob/dapr-scheduler-backup"])?;
+    let copy = folder.path().join("scheduled").display().to_string();
+    with_namespace("restorer", async |trial| {
+        let said = messages(trial, &["restore", &copy, "--from-claim", CLAIM], 0).await?;
+        let has_both = said.contains("jobs stored: ") && !said.contains("stored: 0,") && !said.contains("existing: 0");
+        ensure!(has_both, "{said}");
+        Ok(())
+    })
+    .await?;
     wait_for("the leader keeps the jobs of the missing namespace", TIMEOUT, async || {
         let log = output(&mut cluster.kubectl_command(["logs", "--namespace", NAMESPACE, PODS, "--tail=-1"]))?;
         Ok(log.lines().any(|line| line.contains("deleted in seven days") && line.contains(APPS)).then_some(()))

@@ -65,7 +65,7 @@ impl Row {
     fn cell(&self) -> Cell {
         let page: &[&str] = match self.id.as_str() {
             "apps" | "sidecars-injected" | "sidecars-running" | "sidecar-versions" | "sidecar-patches" => &["apps"],
-            "root" | "issuer" | "sidecar-roots" => &["certificates"],
+            "root" | "issuer" | "sidecar-roots" | "sidecar-identity" => &["certificates"],
             "resources" => &["resources"],
             "placement-quorum" | "sidecars-stranded" | "actor-lease" | "lease-duration" => &["actors"],
             "scheduler-quorum" | "room-for-jobs" => &["jobs"],
@@ -179,6 +179,7 @@ impl Report {
         self.add("sidecars-running", Verdict::of(&facts.pods, |pods| sidecars::running(pods)));
         self.add("sidecar-versions", Verdict::of(&facts.pods, |pods| sidecars::versions(pods, facts, &patches::KNOWN)));
         self.add("sidecar-patches", patches::KNOWN.verdict(facts.now));
+        self.add("sidecar-identity", Verdict::of(&facts.pods, |pods| sidecars::identity(pods, facts)));
         self.add("sidecar-roots", Verdict::of(&facts.pods, |pods| sidecars::roots(pods, facts)));
         self.add("sidecars-stranded", facts.service(Role::Operator).and_then(actors::stranded));
         self.add("actor-lease", actors::lease(facts));
@@ -230,16 +231,17 @@ impl Report {
         Cell::toned(parts.join(", "), tones.first().copied().unwrap_or_default())
     }
 
-    /// The rows for people. Those that could not be checked for a common reason become one: on a slow cluster, and for a
+    /// The rows for people. Those that could not be checked for the same reason become one: on a slow cluster, and for a
     /// user who may see only one namespace.
     fn folded(&self) -> Vec<Row> {
         let is_denied = |it: &Verdict| self.is_blind() && it.message.starts_with("not checked: you may not");
         let is_late = |it: &Verdict| it.is_late() && it.message.starts_with("not checked");
         let mut rows = self.checks.clone();
-        for is_folded in [&is_denied as &dyn Fn(&Verdict) -> bool, &is_late] {
-            let folded: Vec<_> = rows.iter().filter(|row| is_folded(&row.verdict)).cloned().collect();
+        for Row { verdict, .. } in self.checks.iter().filter(|row| is_denied(&row.verdict) || is_late(&row.verdict)) {
+            let is_alike = |row: &Row| row.verdict == *verdict || is_late(verdict) && is_late(&row.verdict);
+            let folded: Vec<_> = rows.iter().filter(|row| is_alike(row)).cloned().collect();
             if let [.., _, last] = &folded[..] {
-                rows.retain(|row| !is_folded(&row.verdict));
+                rows.retain(|row| !is_alike(row));
                 let message = format!("{} ({})", last.verdict.message, some(folded.iter().map(|row| &row.id)));
                 rows.insert(
                     0,
@@ -280,7 +282,7 @@ impl Report {
         vec![
             Block::Note(self.summary()),
             Block::Heading("Needs attention".into()),
-            Block::table(&["status", "check", "cause", "fix"], advised, "No check of the installation."),
+            Block::table(&["status", "check", "cause", "fix"], advised, "Nothing."),
             Block::Heading("Passed".into()),
             Block::table(&["status", "check", "result"], good.iter().map(cells), "Nothing."),
         ]

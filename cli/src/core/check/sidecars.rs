@@ -10,6 +10,7 @@ use super::patches::Patches;
 use super::services::OLDEST;
 use super::verdict::Verdict;
 use crate::core::facts::certificate::{RetiredRoots, Trust};
+use crate::core::facts::identity::Identity;
 use crate::core::facts::pod::Pod;
 use crate::core::facts::role::Role;
 use crate::core::output::words::{count, minor_version, some, when};
@@ -106,6 +107,25 @@ fn old_root_end(facts: &Facts) -> Option<Timestamp> {
     let ends = replicas.filter_map(|(_, metrics)| metrics.sum("dapr_sentry_old_root_end_timestamp_seconds"));
     let seconds = ends.filter(|end| *end > 0.0).reduce(f64::min)?;
     Timestamp::from_duration(SignedDuration::try_from_secs_f64(seconds).ok()?).ok()
+}
+
+/// Checks the trust domain and the namespace that the sidecars expect. [`roots`] checks their CA.
+pub fn identity(pods: &[Pod], facts: &Facts) -> Verdict {
+    let Some(sentry) = facts.service(Role::Sentry).and_then(|sentry| sentry.replicas.first()) else {
+        return facts.services.as_ref().map_or_else(Verdict::unknown, |_| Verdict::unknown(&"sentry has no pod"));
+    };
+    let identity = Identity::of(Some(&sentry.pod), Vec::new());
+    let (cut_off, reasons): (Vec<_>, Vec<_>) =
+        pods.iter().filter_map(|pod| Some((pod, identity.mismatch(pod)?))).unzip();
+    let Some(reason) = reasons.first() else {
+        return Verdict::ok("no sidecar expects another trust domain or namespace");
+    };
+    let message = format!("sidecars are cut off in {}; {} expects {reason}", listed(&cut_off), cut_off[0].name);
+    Verdict::failed(
+        message,
+        format!("{RESTART_OUTDATED}; or install with the former values"),
+        "docs/backup.md#restoring",
+    )
 }
 
 pub fn roots(pods: &[Pod], facts: &Facts) -> Verdict {

@@ -137,7 +137,7 @@ fn a_healthy_cluster_has_only_good_rows() {
     let text = Report::health(&healthy()).text(Colours::Off);
     assert!(
         text.starts_with("ok    kubernetes          Kubernetes v1.30.0 answers\n")
-            && text.ends_with("\n2 with a note, 24 ok\n"),
+            && text.ends_with("\n2 with a note, 25 ok\n"),
         "{text}"
     );
 }
@@ -151,6 +151,9 @@ fn a_control_plane_that_is_not_seen_is_neither_good_nor_bad() {
     let text = report.text(Colours::Off);
     assert!(text.matches("no answer within").count() == 1 && text.contains("--timeout 30s"), "{text}");
     assert!(!Report::health(&healthy()).is_blind());
+    let [services, pods] = ["get deployments", "list pods"].map(|right| Unseen::Forbidden(right.into()));
+    let text = Report::health(&Facts { services: Err(services), pods: Err(pods), ..healthy() }).text(Colours::Off);
+    assert!(["get deployments (", "list pods ("].iter().all(|right| text.matches(right).count() == 1), "{text}");
 }
 
 #[test]

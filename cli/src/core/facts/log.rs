@@ -9,6 +9,8 @@ use crate::core::output::mask;
 /// The message that marks the start of a run. daprd logs it whenever its runtime starts, including after a reload
 /// within the same process.
 const START: &str = "kubernetes mode configured";
+/// The words by which a line tells of a failure if its level does not.
+const FAILURE: [&str; 7] = ["error", "errors", "fail", "fails", "failed", "failing", "failure"];
 
 #[derive(Clone, Debug, Default)]
 pub struct Log {
@@ -22,6 +24,8 @@ pub struct Log {
 pub struct Line {
     pub time: Option<Timestamp>,
     level: String,
+    /// Whether the message has a word of `FAILURE`.
+    mentions_failure: bool,
     /// The name of the Component that wrote the line, from the field `component`.
     pub component: Option<String>,
     /// The field `msg`, followed by the field `error` if there is one. For a line in another format, it is the whole
@@ -48,6 +52,25 @@ fn unquote(quoted: &str) -> Option<String> {
     }
 }
 
+/// Whether a text has one of these phrases as whole words. The phrases are in lower case, and the text may join its
+/// words in camel case, so `BlobNotFound` has the phrase "not found".
+pub fn has_phrase(text: &str, phrases: &[&str]) -> bool {
+    let (mut words, mut last) = (String::from(" "), ' ');
+    for c in text.chars().chain([' ']) {
+        if last.is_alphanumeric() && (!c.is_alphanumeric() || last.is_lowercase() && c.is_uppercase()) {
+            words.push(' ');
+        }
+        words.extend(c.is_alphanumeric().then(|| c.to_ascii_lowercase()));
+        last = c;
+    }
+    phrases.iter().any(|phrase| words.contains(&format!(" {phrase} ")))
+}
+
+/// The purely alphabetic words of a text. That leaves out IDs and numbers.
+fn plain_words(text: &str) -> impl Iterator<Item = &str> {
+    text.split(' ').filter(|word| word.trim_end_matches(':').chars().all(char::is_alphabetic))
+}
+
 impl Line {
     /// Parses one line, including the timestamp that the kubelet puts in front of it.
     fn read(line: &str) -> Self {
@@ -64,7 +87,8 @@ impl Line {
         let parts: Vec<String> = ["msg", "error"].into_iter().filter_map(field).collect();
         let message = if parts.is_empty() { line.to_owned() } else { parts.join(": ") };
         let component = field("component").and_then(|title| title.split(' ').next().map(String::from));
-        Self { time, level: field("level").unwrap_or_default(), component, message }
+        let (level, mentions_failure) = (field("level").unwrap_or_default(), has_phrase(&message, &FAILURE));
+        Self { time, level, mentions_failure, component, message }
     }
 
     /// Whether the line reports a failure: it has at least the level `warning`, or it has the level `debug` or none and
@@ -73,24 +97,24 @@ impl Line {
     pub fn tells_of_failure(&self) -> bool {
         match &*self.level {
             "error" | "warning" | "fatal" => true,
-            "" | "debug" => self.has_any(&["rror", "fail"]),
+            "" | "debug" => self.mentions_failure,
             _ => false,
         }
     }
 
-    /// The first ten purely alphabetic words of the message. That leaves out IDs and numbers, so repetitions of the
-    /// same error have the same wording.
+    /// The first ten plain words of the message, which say what has failed, and are the same in each repetition.
     pub fn wording(&self) -> Vec<&str> {
-        self.message
-            .split(' ')
-            .filter(|word| word.trim_end_matches(':').chars().all(char::is_alphabetic))
-            .take(10)
-            .collect()
+        plain_words(&self.message).take(10).collect()
+    }
+
+    /// The plain words after the last colon of the message, where Go's errors say why something has failed.
+    pub fn root_cause(&self) -> Vec<&str> {
+        plain_words(self.message.rsplit(": ").next().unwrap_or_default()).collect()
     }
 
     /// Whether the line reports an error, rather than a mere warning, without being a debug line.
     pub fn is_error(&self) -> bool {
-        !self.is_debug() && (self.level == "error" || self.has_any(&["rror", "ail"]))
+        !self.is_debug() && (self.level == "error" || self.mentions_failure)
     }
 
     pub fn is_debug(&self) -> bool {
@@ -216,6 +240,13 @@ mod tests {
         assert_eq!(last_words("one\npanic: password=two\n\ngoroutine 1\n").unwrap(), "panic: password=***");
         assert_eq!(last_words("\n"), None);
         assert_eq!(last_words(r#"time="t" level=fatal msg="a\x1b\u00e9\\""#).unwrap(), "a\u{1b}é\\");
+    }
+
+    #[test]
+    fn only_whole_words_tell_of_a_failure() {
+        let is_error = |message: &str| Line::read(&format!("t level=warning msg=\"{message}\"")).is_error();
+        assert!(["Failed to dial", "got InvalidTokenError.", "ERROR: x"].into_iter().all(is_error));
+        assert!(!["the broker is available", "mirror details sent by mail", "failover"].into_iter().any(is_error));
     }
 
     #[test]

@@ -15,6 +15,7 @@ use super::certificate::Certificate;
 use super::object;
 use super::role::Role;
 use crate::core::output::mask::quote;
+use crate::core::output::words::word;
 
 pub const SIDECAR: &str = "daprd";
 
@@ -175,6 +176,15 @@ impl Pod {
     /// The pod's full name, as "namespace/name".
     pub fn path(&self) -> String {
         format!("{}/{}", self.namespace, self.name)
+    }
+
+    /// The command that restarts the pod's app if its sidecars are outdated.
+    pub fn restart_command(&self) -> String {
+        format!(
+            "kubectl dapr restart --namespace {} --app {}",
+            self.namespace,
+            word(self.app_id.as_deref().unwrap_or_default())
+        )
     }
 
     pub fn version(&self) -> Option<&str> {

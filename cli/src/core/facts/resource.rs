@@ -259,7 +259,7 @@ pub fn findings_table(findings: &[Finding], gaps: &[Gap]) -> Block {
     let rows = findings.into_iter().map(|finding| {
         vec![
             Cell::toned(finding.severity.to_string(), tone(finding.severity)),
-            finding.rule.code.into(),
+            Cell::from(finding.rule.code).linked(&["rules", finding.rule.code]),
             subject(finding),
             (&finding.problem).into(),
             (&finding.effect).into(),

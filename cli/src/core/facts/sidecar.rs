@@ -101,6 +101,10 @@ impl ActiveActors {
 }
 
 impl Metadata {
+    pub fn has_loaded(&self, component: &str) -> bool {
+        self.components.iter().any(|one| one.name == component)
+    }
+
     /// Whether the sidecar lists the resource as loaded. `None` if its version of daprd does not list resources of this
     /// kind.
     pub fn has(&self, resource: &Resource) -> Option<bool> {

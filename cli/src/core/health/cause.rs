@@ -7,7 +7,7 @@ use serde::Serialize;
 use crate::core::facts::pod::Pod;
 use crate::core::traffic::Peer;
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Cause {
     /// An identifier such as `AppPortClosed`, or the code of a rule of `analyze`. It is stable across releases.
@@ -32,13 +32,14 @@ pub struct Cause {
     /// For a note that may well be a fault, a sentence about what is not known. The app then does not count as healthy.
     #[serde(skip)]
     pub(super) doubt: Option<String>,
+    /// Whether this is a note about an error that no longer shows.
+    #[serde(skip)]
+    pub(super) has_stopped: bool,
 }
 
 impl Cause {
     pub(super) fn fault(reason: &'static str, message: impl Into<String>, fix: impl Into<String>) -> Self {
-        let (message, fix) = (message.into(), fix.into());
-        let (since, pods, component, failing, peers, doubt) = Default::default();
-        Self { reason, is_fault: true, message, fix, since, pods, component, failing, peers, doubt }
+        Self { reason, is_fault: true, message: message.into(), fix: fix.into(), ..Self::default() }
     }
 
     pub(super) fn note(reason: &'static str, message: impl Into<String>, fix: impl Into<String>) -> Self {
@@ -55,6 +56,11 @@ impl Cause {
         Self { since: self.since.or(since), ..self }
     }
 
+    /// The order of causes: faults, then notes about what goes on, and then those about what has stopped.
+    pub(super) fn rank(&self) -> (bool, bool) {
+        (!self.is_fault, self.has_stopped)
+    }
+
     /// Attributes the cause to a single pod.
     pub(super) fn of(self, pod: &Pod) -> Self {
         Self { pods: vec![pod.name.clone()], ..self }
@@ -67,7 +73,7 @@ impl Cause {
         for cause in causes {
             let is_same = |other: &&mut Self| {
                 let are_of_pods = !other.pods.is_empty() && !cause.pods.is_empty();
-                (other.reason, other.is_fault, &other.failing) == (cause.reason, cause.is_fault, &cause.failing)
+                (other.reason, other.rank(), &other.failing) == (cause.reason, cause.rank(), &cause.failing)
                     && (other.message == cause.message
                         || cause.failing.is_some()
                         || (are_of_pods && !other.pods.contains(&cause.pods[0])))

@@ -9,6 +9,7 @@ use k8s_openapi::api::core::v1::ServiceSpec;
 
 use super::surroundings::Surroundings;
 use crate::core::facts::event::Event;
+use crate::core::facts::identity::Identity;
 use crate::core::facts::log::Log;
 use crate::core::facts::resource::Gap;
 use crate::core::facts::role::Role;
@@ -29,6 +30,7 @@ pub struct Evidence {
     pub jobs: Seen<Jobs>,
     /// The services of the control plane that are known to have no ready replica.
     pub stopped: Vec<Role>,
+    pub identity: Identity,
     pub surroundings: Surroundings,
 }
 

@@ -5,6 +5,7 @@ use jiff::SignedDuration;
 
 use super::cause::Cause;
 use super::subject::{GRACE, Running, Subject};
+use super::symptom::{PAUSE, Streak};
 use crate::core::facts::given_up::GivenUp;
 use crate::core::facts::role::Role;
 use crate::core::jobs::{JANITOR, Job, title};
@@ -121,8 +122,12 @@ fn late(app: &Subject<'_>) -> Option<Cause> {
     let are_all_known = app.running().all(|sidecar| sidecar.reported().is_some());
     let is_hosted = |name: &str| app.running().flat_map(Running::actor_types).any(|hosted| hosted == name);
     let has_no_host = |job: &Job| are_all_known && job.actor_type().is_some_and(|name| !is_hosted(name));
-    let is_cut_off =
-        app.serving().all(|one| one.reported().is_some_and(|it| it.scheduler.connected_addresses.is_empty()));
+    let is_cut_off = app.serving().all(|one| {
+        // A sidecar keeps reporting the addresses to which it was last connected.
+        let attempts = one.failures().filter(|line| line.has("Failed to connect to scheduler host"));
+        one.reported().is_some_and(|it| it.scheduler.connected_addresses.is_empty())
+            || Streak::of(attempts, app.evidence.now, PAUSE).repeats_for(GRACE)
+    });
     // A workflow's activity may run for hours, so workflow reminders count as late only if nothing can run them.
     let is_late = |job: &&&Job| {
         app.has_lasted(job.due, GRACE) && (job.workflow_app().is_none() || has_no_host(job) || is_cut_off)

@@ -7,7 +7,6 @@ use rules::{nearest, rule};
 use super::cause::Cause;
 use super::subject::{Running, Subject};
 use super::{calls, sidecar};
-use crate::core::facts::sidecar::Metadata;
 use crate::core::output::words::some;
 
 pub fn causes(app: &Subject<'_>) -> Vec<Cause> {
@@ -19,10 +18,6 @@ pub fn causes(app: &Subject<'_>) -> Vec<Cause> {
     of_pods.collect()
 }
 
-fn has_loaded(reported: &Metadata, name: &str) -> bool {
-    reported.components.iter().any(|component| component.name == name)
-}
-
 /// The causes for Components that a sidecar lacks although it is ready. That happens if a Component with `ignoreErrors`
 /// failed to start, or if the app's code subscribes through a pub/sub that the sidecar does not have.
 fn missing_components(app: &Subject<'_>, sidecar: Running<'_>) -> Vec<Cause> {
@@ -31,7 +26,7 @@ fn missing_components(app: &Subject<'_>, sidecar: Running<'_>) -> Vec<Cause> {
     for line in sidecar.log().into_iter().flat_map(|log| log.with(&[sidecar::COMPONENT_FAILED])) {
         failed.entry(sidecar::failed_component(line)).or_insert(line);
     }
-    failed.retain(|name, _| !has_loaded(reported, name) && app.resources().any(|one| one.name == *name));
+    failed.retain(|name, _| !reported.has_loaded(name) && app.resources().any(|one| one.name == *name));
     let ignored = failed.iter().map(|(name, line)| {
         let cause = sidecar::component(app, line).since(line.time);
         let is_needed = reported.subscriptions.iter().any(|one| one.pubsubname == *name);
@@ -41,7 +36,7 @@ fn missing_components(app: &Subject<'_>, sidecar: Running<'_>) -> Vec<Cause> {
     });
     let unserved = reported.subscriptions.iter().filter(|one| one.origin == "PROGRAMMATIC");
     let mut unserved =
-        unserved.filter(|one| !has_loaded(reported, &one.pubsubname) && !failed.contains_key(&*one.pubsubname));
+        unserved.filter(|one| !reported.has_loaded(&one.pubsubname) && !failed.contains_key(&*one.pubsubname));
     let unserved = unserved.next().map(|one| {
         let name = &one.pubsubname;
         let message =

@@ -1,7 +1,7 @@
 //! Decides whether each app works, and if not, why. `check`, `apps`, `describe app` and the web pages all show this
 //! same result.
 //!
-//! The submodule `requests` judges whether an app's requests succeed now, and the other submodules look for known
+//! The submodule `state` judges whether an app's requests succeed now, and the other submodules look for known
 //! causes of trouble. A cause is a *fault* only if the app certainly cannot start, be called, reach what it needs, or
 //! get its messages or jobs. Anything that can also occur in a working app is only a *note*, because a fault changes
 //! the exit code of `check --strict`.
@@ -18,13 +18,13 @@ mod questions;
 mod requests;
 mod secrets;
 mod sidecar;
+mod state;
 mod subject;
 mod surroundings;
 mod symptom;
 #[cfg(test)]
 mod tests;
 mod view;
-mod witness;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -42,7 +42,7 @@ use subject::{Running, Subject};
 pub use surroundings::Surroundings;
 
 /// The health of an app. The variants are ordered from the worst to the best.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Health {
     /// The app has a fault, and no ready pod.
@@ -55,10 +55,11 @@ pub enum Health {
     Unknown,
     Healthy,
     /// The app is meant to have no running pod now, for example because it is scaled to zero.
+    #[default]
     Idle,
 }
 
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, Default, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct AppHealth {
     pub namespace: String,
@@ -121,11 +122,11 @@ impl Failure {
         let all = groups.into_iter().filter_map(|((namespace, ..), group)| {
             let (mut app_ids, causes): (Vec<_>, Vec<_>) = group.into_iter().unzip();
             app_ids.dedup();
-            let cause = causes.into_iter().min_by_key(|it| (!it.is_fault, it.since.is_none(), it.since))?.clone();
+            let cause = causes.into_iter().min_by_key(|it| (it.rank(), it.since.is_none(), it.since))?.clone();
             Some(Self { namespace: namespace.clone(), app_ids, cause })
         });
         let mut all: Vec<_> = all.collect();
-        all.sort_by_key(|one| (!one.cause.is_fault, std::cmp::Reverse(one.app_ids.len())));
+        all.sort_by_key(|one| (one.cause.rank(), std::cmp::Reverse(one.app_ids.len())));
         all
     }
 }
@@ -139,28 +140,9 @@ impl Health {
 impl AppHealth {
     /// The entry for an app ID that a resource mentions, but that no workload or pod has.
     pub fn absent(namespace: &str, app_id: &str) -> Self {
-        let cause = Cause::note(
-            "NoWorkload",
-            "no workload or pod has this ID",
-            "deploy it, or correct the resource that names it",
-        );
-        let (namespace, app_id) = (namespace.into(), app_id.into());
-        let (since, ready_pods, pods, workloads, sidecar_versions, not_known, flows) = Default::default();
-        let (health, causes) = (Health::Idle, vec![cause]);
-        Self {
-            namespace,
-            app_id,
-            health,
-            since,
-            ready_pods,
-            pods,
-            workloads,
-            sidecar_versions,
-            causes,
-            not_known,
-            has_counted_requests: false,
-            flows,
-        }
+        let fix = "deploy it, or correct the resource that names it";
+        let causes = vec![Cause::note("NoWorkload", "no workload or pod has this ID", fix)];
+        Self { namespace: namespace.into(), app_id: app_id.into(), causes, ..Self::default() }
     }
 }
 
@@ -179,11 +161,8 @@ impl Apps {
         apps.sort_by_key(|app| (app.health, app.causes.is_empty()));
         // These kinds matter only to the rules of `analyze`, which itself reports when it cannot read them.
         let matters = |gap: &&Gap| !["secrets", "serviceaccounts", "horizontalpodautoscalers"].contains(&gap.plural);
-        Self {
-            failures: Failure::all(&apps),
-            apps,
-            gaps: survey.gaps.iter().filter(matters).cloned().chain(evidence.gaps()).collect(),
-        }
+        let gaps = survey.gaps.iter().filter(matters).cloned().chain(evidence.gaps()).collect();
+        Self { failures: Failure::all(&apps), apps, gaps }
     }
 
     pub fn get(&self, namespace: &str, app_id: &str) -> Option<&AppHealth> {
@@ -206,6 +185,7 @@ fn judge<'a>(app: &Subject<'a>, apps: &[Subject<'a>], hosts: &actors::Hosts<'_>)
     let is_told = |cause: &Cause| jobs.iter().any(|job| job.is_fault >= cause.is_fault);
     requests.retain(|cause| !is_told(cause) || cause.peers.iter().all(|peer| peer.kind != Kind::Job));
     let found = [
+        app.pods.iter().filter_map(|pod| sidecar::cut_off(app, pod)).collect(),
         secrets::causes(app),
         pods::causes(app),
         calls::causes(app, apps),
@@ -223,7 +203,7 @@ fn judge<'a>(app: &Subject<'a>, apps: &[Subject<'a>], hosts: &actors::Hosts<'_>)
     for cause in causes.iter_mut().filter(|_| is_idle) {
         cause.is_fault = false;
     }
-    causes.sort_by_key(|cause| (!cause.is_fault, !cause.is_fault && cause.failing.is_none()));
+    causes.sort_by_key(|cause| (cause.rank(), !cause.is_fault && cause.failing.is_none()));
     let faults = || causes.iter().filter(|cause| cause.is_fault);
     let health = match (faults().next(), ready) {
         (Some(_), 0) => Health::Down,
@@ -234,9 +214,7 @@ fn judge<'a>(app: &Subject<'a>, apps: &[Subject<'a>], hosts: &actors::Hosts<'_>)
         _ if !not_known.is_empty() => Health::Unknown,
         _ => Health::Healthy,
     };
-    let mut versions: Vec<String> = app.pods.iter().filter_map(|pod| Some(pod.version()?.into())).collect();
-    versions.sort();
-    versions.dedup();
+    let versions: BTreeSet<_> = app.pods.iter().filter_map(|pod| pod.version()).collect();
     let flows = app.serving().filter_map(Running::reading).map(|it| it.total.clone()).reduce(|mut all, more| {
         for (peer, counts) in more {
             all.entry(peer).or_default().add(&counts, 1.0);
@@ -251,7 +229,7 @@ fn judge<'a>(app: &Subject<'a>, apps: &[Subject<'a>], hosts: &actors::Hosts<'_>)
         ready_pods: ready,
         pods: app.pods.len().max(app.wanted()),
         workloads: app.workloads.iter().map(|workload| workload.title()).collect(),
-        sidecar_versions: versions,
+        sidecar_versions: versions.into_iter().map(Into::into).collect(),
         causes,
         not_known,
         has_counted_requests: flows.iter().flatten().any(|(peer, _)| peer.kind != Kind::Api),

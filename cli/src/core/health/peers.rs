@@ -149,7 +149,7 @@ impl<'s, 'a> Target<'s, 'a> {
             let has_one = self.app.components().any(|one| one.has_type(start));
             return (!has_one).then(|| (format!("the app gets no Component of a type {start}*"), fix.into()));
         }
-        if self.sidecar.reported()?.components.iter().any(|one| one.name == *name) {
+        if self.sidecar.reported()?.has_loaded(name) {
             return None;
         }
         let is_it =

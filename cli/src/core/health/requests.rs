@@ -1,9 +1,4 @@
-//! Judges whether an app's requests succeed now, by one rule for all building blocks, and whatever the cause of a
-//! failure.
-//!
-//! The requests to a target are a fault if none of them succeeds at present, and either the target is known to be
-//! unable to answer, or the failures have lasted and are not the answers of normal work. The counters or the log may
-//! show that they have lasted. Anything else is at most a note.
+//! Tells of an app's requests that fail, whatever the building block and the cause. [`State::of`] judges them.
 
 use std::collections::BTreeMap;
 
@@ -11,9 +6,9 @@ use super::cause::Cause;
 use super::peers::{START_SERVER, Target};
 use super::secrets;
 use super::sidecar::UNREACHABLE;
+use super::state::{self, DELIVERIES, State};
 use super::subject::{GRACE, Running, Subject, WATCH};
 use super::symptom::{Extent, PAUSE, REPEATS, Streak};
-use super::witness::{self, DELIVERIES, Meaning};
 use crate::core::facts::log::Line;
 use crate::core::facts::pod::SIDECAR;
 use crate::core::facts::resource::Resource;
@@ -34,6 +29,7 @@ const TOLD_ELSEWHERE: [&str; 9] = [
     "triggered job",
     "App entered un-healthy",
 ];
+const STAYS: &str = "if the app has stopped sending these requests, this stays until its pod is restarted";
 
 pub fn causes<'a>(app: &Subject<'a>, apps: &[Subject<'a>]) -> Vec<Cause> {
     let of_pods = app.serving().flat_map(|sidecar| {
@@ -52,55 +48,45 @@ pub fn causes<'a>(app: &Subject<'a>, apps: &[Subject<'a>]) -> Vec<Cause> {
 }
 
 /// The cause for requests to one target that the sidecar's counters show as failing.
-fn counted(target: &Target<'_, '_>) -> Option<Cause> {
-    let &Target { app, sidecar, symptom, .. } = target;
-    let (streak, meaning) = witness::hear(target);
-    let obstacle = target.obstacle();
-    let age = sidecar.daprd.started.map(|started| app.evidence.now.duration_since(started));
-    let has_lasted = symptom.has_lasted(age) || streak.repeats_for(GRACE);
-    let is_fault = match symptom.extent {
-        Extent::Some => false,
-        Extent::Past if obstacle.is_none() && !streak.repeats_for(REPEATS) => return None,
-        // The totals also have successes, so only the log shows that the obstacle is in the way of any request now.
-        Extent::Past if streak.0.is_empty() => false,
-        _ => obstacle.is_some() || has_lasted && meaning == Meaning::Error,
-    };
+fn counted(target @ &Target { sidecar, symptom, .. }: &Target<'_, '_>) -> Option<Cause> {
+    let (mut streak, (why, fix), peer) = (state::streak(target), target.obstacle().unzip(), symptom.peer);
+    let state = State::of(target, &streak, why.is_some())?;
+    // The lines about workflows cannot be told apart, so those of several are neither quoted nor timed.
+    let rivals = sidecar.symptoms().filter(|it| it.peer.kind == Kind::Execution && it.has_failed_repeatedly());
+    if peer.kind == Kind::Execution && rivals.count() > 1 {
+        streak.0.clear();
+    }
     let (reason, what) = title(target);
-    let subject = if symptom.peer.kind == Kind::Consume { format!("the delivery from {what}") } else { what.clone() };
+    let subject = if peer.kind == Kind::Consume { format!("the delivery from {what}") } else { what.clone() };
     let verb = match symptom.extent {
+        Extent::Ever | Extent::Past if streak.0.is_empty() => format!("{subject} has failed earlier"),
         _ if symptom.counts.errors == 0.0 => format!("{subject} refuses requests"),
         Extent::Some => format!("{subject} fails at times"),
-        Extent::Ever | Extent::Past if streak.0.is_empty() => format!("{subject} has failed"),
         Extent::All if symptom.counts.successes > 0.0 => fails(&subject, &streak) + ", except for reads",
         _ => fails(&subject, &streak),
     };
-    let is_unexplained = obstacle.is_none() && symptom.extent != Extent::Some && meaning != Meaning::Normal;
-    let hints = if is_unexplained { target.hints() } else { Vec::new() };
-    let (why, fix) = obstacle.unzip();
-    let why = Some(why.into_iter().chain(streak.words()).collect::<Vec<_>>().join("; ")).filter(|why| !why.is_empty());
+    let hints = if why.is_none() && !matches!(state, State::Partial | State::Normal) { target.hints() } else { vec![] };
+    let why = why.into_iter().chain(streak.words()).reduce(|why, words| format!("{why}; {words}"));
     let message = format!("{verb} ({}){}", symptom.figures(), why.map(|why| format!(": {why}")).unwrap_or_default());
-    let caveat = match symptom.extent {
-        Extent::Ever if is_fault => {
-            Some("if the app has stopped sending these requests, this stays until its pod is restarted")
-        }
-        _ if is_fault => None,
-        _ => Some(if meaning == Meaning::Error { WATCH } else { "this may also be normal work" }),
+    let caveat = match state {
+        State::Broken => (symptom.extent == Extent::Ever).then_some(STAYS),
+        State::Unclear | State::Normal => Some("this may also be normal work"),
+        State::Brief | State::Partial | State::Stopped => Some(WATCH),
     };
     let fix = [fix.unwrap_or_else(|| advice(target, &streak))].into_iter().chain(hints).chain(caveat.map(Into::into));
-    let cause = Cause::fault(reason, message, fix.collect::<Vec<_>>().join("; ")).since(streak.since());
-    let mut others = sidecar.recent().filter(|(peer, _)| peer.kind.is_inbound() == symptom.peer.kind.is_inbound());
-    let is_open = symptom.extent == Extent::All && has_lasted && meaning == Meaning::Unclear;
-    let doubt = (is_open && others.all(|(_, counts)| counts.only_fails() || counts.successes == 0.0)).then(|| {
+    let mut others = sidecar.recent().filter(|(other, _)| other.kind.is_inbound() == peer.kind.is_inbound());
+    let doubt = (state == State::Unclear && others.all(|(_, it)| it.only_fails() || it.successes == 0.0)).then(|| {
         format!("whether the failures of {subject} are normal work: no other request succeeds, reads of state aside")
     });
+    let cause = Cause::fault(reason, message, fix.collect::<Vec<_>>().join("; ")).only_if(state == State::Broken);
     let component = target.component().filter(|_| reason == "ComponentFails").map(|one| one.name.clone());
-    Some(Cause { component, failing: Some(what), peers: vec![symptom.peer.clone()], doubt, ..cause.only_if(is_fault) })
+    let (failing, peers, has_stopped) = (Some(what), vec![peer.clone()], state == State::Stopped);
+    Some(Cause { component, failing, peers, doubt, has_stopped, ..cause.since(streak.since()) })
 }
 
 /// Returns the reason code for the failing requests, and a phrase for what fails, such as "the Component store".
 fn title(target @ Target { app, symptom, .. }: &Target<'_, '_>) -> (&'static str, String) {
-    let component = target.component();
-    let name = component.map_or(&symptom.peer.name, |component| &component.name);
+    let (name, component) = (&symptom.peer.name, target.component().map(|component| &component.name));
     match symptom.peer.kind {
         _ if target.lacks_token() => ("RequestsFail", format!("the access of {} to its sidecar", app.id)),
         Kind::Serve => ("CallsFail", format!("the app {}", app.id)),
@@ -111,8 +97,12 @@ fn title(target @ Target { app, symptom, .. }: &Target<'_, '_>) -> (&'static str
         Kind::Job => ("HandlerFails", format!("the handler of the jobs of {}", app.id)),
         Kind::Activity => ("HandlerFails", format!("the activity {name}")),
         Kind::Execution => ("HandlerFails", format!("the workflow {name}")),
-        kind if name.is_empty() => ("RequestsFail", format!("the sidecar's API for {}", kind.word())),
-        kind if kind.has_component() || component.is_some() => ("ComponentFails", format!("the Component {name}")),
+        kind if component.unwrap_or(name).is_empty() => {
+            ("RequestsFail", format!("the sidecar's API for {}", kind.word()))
+        }
+        kind if kind.has_component() || component.is_some() => {
+            ("ComponentFails", format!("the Component {}", component.unwrap_or(name)))
+        }
         Kind::Call => ("CallsFail", format!("the app {name}")),
         Kind::Reminder if name.starts_with(INTERNAL) => ("HandlerFails", format!("the workflow engine of {}", app.id)),
         Kind::Reminder => ("HandlerFails", format!("the handler of the reminders and timers of {name}")),
@@ -122,7 +112,8 @@ fn title(target @ Target { app, symptom, .. }: &Target<'_, '_>) -> (&'static str
 
 /// The phrase "X has failed for at least 2m", or just "X fails" if the log shows less than `REPEATS` of it.
 fn fails(what: &str, streak: &Streak<'_>) -> String {
-    let lasted = streak.length().filter(|time| *time >= REPEATS);
+    let lasted =
+        streak.since().and_then(|since| Some(streak.0[0].time?.duration_since(since))).filter(|it| *it >= REPEATS);
     lasted.map_or_else(|| format!("{what} fails"), |time| format!("{what} has failed for at least {}", span(time)))
 }
 
@@ -156,7 +147,7 @@ fn advice(&Target { app, sidecar, symptom, .. }: &Target<'_, '_>, streak: &Strea
         (kind, _) if kind.has_component() && !kind.is_inbound() && streak.has_any(&UNREACHABLE) => START_SERVER,
         (Kind::Call, "403" | "PermissionDenied") => "allow the caller in the callee, or in its spec.accessControl",
         (Kind::Secret, "403" | "PermissionDenied") => "allow the secret in spec.secrets of the app's Configuration",
-        (Kind::Secret, _) if secrets::is_kubernetes_store(app, &symptom.peer.name) => &secrets::advice(sidecar.pod),
+        _ if secrets::is_kubernetes_store(app, symptom.peer) => &secrets::advice(sidecar.pod),
         (Kind::Publish, "403" | "PermissionDenied") => {
             "allow the topic in the pub/sub's publishingScopes and allowedTopics"
         }
@@ -206,7 +197,7 @@ fn logged(app: &Subject<'_>, sidecar: Running<'_>, component: &Resource) -> Opti
 /// A note about the most frequent error that keeps repeating in the sidecar's log. Lines of Components, debug lines,
 /// those about the targets in `told` and those that match `TOLD_ELSEWHERE` are not counted.
 fn repeated(app: &Subject<'_>, sidecar: Running<'_>, told: &[Target<'_, '_>]) -> Option<Cause> {
-    let is_told = |line: &Line| line.has_any(&TOLD_ELSEWHERE) || told.iter().any(|it| witness::is_about(it, line));
+    let is_told = |line: &Line| line.has_any(&TOLD_ELSEWHERE) || told.iter().any(|it| state::is_about(it, line));
     let mut kinds = BTreeMap::<Vec<_>, Vec<_>>::new();
     for line in sidecar.failures().filter(|it| it.component.is_none() && !it.is_debug() && !is_told(it)) {
         kinds.entry(line.wording()).or_default().push(line);

@@ -5,7 +5,7 @@
 use literals::names::is_subdomain;
 
 use super::cause::Cause;
-use super::subject::{Running, Subject};
+use super::subject::Subject;
 use crate::core::backup::SECRET as CA;
 use crate::core::facts::log::Line;
 use crate::core::facts::pod::Pod;
@@ -20,14 +20,14 @@ const OWN_SECRETS: &str =
 const UNKNOWN: &str = "SECRET";
 
 pub fn causes(app: &Subject<'_>) -> Vec<Cause> {
-    let of_components = app.pods.iter().filter_map(|pod| missing_value(app, pod));
-    of_components.chain(app.serving().filter_map(|sidecar| earlier_failure(app, sidecar))).collect()
+    app.pods.iter().filter_map(|pod| missing_value(app, pod)).collect()
 }
 
-/// Whether the app's secret store with this name reads Kubernetes' Secrets.
-pub fn is_kubernetes_store(app: &Subject<'_>, name: &str) -> bool {
-    let component = app.components().find(|component| component.name == name);
-    component.map_or(name == "kubernetes", |component| component.has_type("secretstores.kubernetes"))
+/// Whether the peer is a secret store of the app that reads Kubernetes' Secrets.
+pub fn is_kubernetes_store(app: &Subject<'_>, Peer { kind, name, .. }: &Peer) -> bool {
+    let component = app.components().find(|component| component.name == *name);
+    *kind == Kind::Secret
+        && component.map_or(name == "kubernetes", |component| component.has_type("secretstores.kubernetes"))
 }
 
 /// The cause for a Component that was started without the value of a Secret. It is only a note in a ready pod, whose
@@ -36,23 +36,6 @@ fn missing_value(app: &Subject<'_>, pod: &Pod) -> Option<Cause> {
     let (why, fix) = refusal(pod, app.answers(pod)?.log.as_ref().ok()?.with(&["Error getting secret: "]))?;
     let (message, fix) = (format!("{why}, so a Component lacks a value"), format!("{fix}; then restart the pod"));
     Some(Cause::fault("SecretForbidden", message, fix).only_if(!pod.is_ready).of(pod))
-}
-
-/// A note about failed requests for Secrets that the app has stopped sending. Many apps ask only at their start. A store
-/// that has never answered is left to the rule for all requests.
-fn earlier_failure(app: &Subject<'_>, sidecar: Running<'_>) -> Option<Cause> {
-    let is_idle = |peer: &Peer| sidecar.recent().all(|(other, counts)| other != peer || counts.requests == 0.0);
-    let (store, counts) = sidecar.reading()?.total.iter().find(|(peer, counts)| {
-        peer.kind == Kind::Secret
-            && counts.errors > 0.0
-            && counts.successes > 0.0
-            && is_kubernetes_store(app, &peer.name)
-            && is_idle(peer)
-    })?;
-    let (name, failed, all) = (&store.name, counts.errors, counts.requests);
-    let message =
-        format!("requests to the secret store {name} have failed ({failed} of {all} since the sidecar started)");
-    Some(Cause::note("SecretForbidden", message, advice(sidecar.pod)).of(sidecar.pod))
 }
 
 /// What Kubernetes has refused to the pod according to `lines`, and the fix. `None` if no line has such a refusal.

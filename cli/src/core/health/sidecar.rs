@@ -7,7 +7,7 @@ use super::calls;
 use super::cause::Cause;
 use super::peers::START_SERVER;
 use super::subject::{Running, Subject};
-use crate::core::facts::log::{Line, Log};
+use crate::core::facts::log::{Line, Log, has_phrase};
 use crate::core::facts::pod::{Exit, Pod, SIDECAR};
 use crate::core::facts::role::Role;
 use crate::core::facts::sidecar::Metadata;
@@ -34,9 +34,18 @@ pub const UNREACHABLE: [&str; 9] = [
     "available brokers",
     "produced zero addresses",
 ];
-/// Substrings of authentication and authorization errors. Some lack their first letter, to match in either case.
-const UNAUTHORIZED: [&str; 7] =
-    ["WRONGPASS", "NOAUTH", "uthenticat", "nauthorized", "denied", "orbidden", "credential"];
+/// The words of the errors that a gRPC client makes itself.
+const CLIENT: [&str; 5] = ["connection", "context", "transport", "resolver", "eof"];
+const ABSENT: [&str; 4] = ["not found", "does not exist", "not assigned", "failed to get"];
+/// The words of authentication and authorization errors.
+const UNAUTHORIZED: [&str; 8] =
+    ["wrongpass", "noauth", "authentication", "unauthenticated", "unauthorized", "denied", "forbidden", "credentials"];
+
+/// The fault if the pod's sidecar expects another control plane than the installed one.
+pub fn cut_off(app: &Subject<'_>, pod: &Pod) -> Option<Cause> {
+    let message = format!("the sidecar is cut off, because it expects {}", app.evidence.identity.mismatch(pod)?);
+    Some(Cause::fault("CutOff", message, format!("`{}`", pod.restart_command())).of(pod))
+}
 
 /// Explains why a sidecar has exited.
 pub fn exit(app: &Subject<'_>, pod: &Pod, exit: &Exit) -> Cause {
@@ -95,12 +104,10 @@ fn known(app: &Subject<'_>, line: &Line) -> Option<(&'static str, String)> {
         ("UnknownFlag", "remove the annotation that sets this flag, or use a newer sidecar")
     } else if line.has("unknown authority") {
         ("ForeignRoot", "restart the workload, so that its sidecars get the current trust anchors")
-    } else if line.has("onfiguration")
-        && line.has_any(&["not found", "does not exist", "not assigned", "failed to get"])
-    {
+    } else if has_phrase(&line.message, &["configuration", "configurations"]) && line.has_any(&ABSENT) {
         ("NoConfiguration", "create the Configuration in the pod's namespace, or correct dapr.io/config")
-    } else if line.has("PermissionDenied") {
-        ("SidecarRefused", "the log of sentry or of the operator tells why")
+    } else if line.has("rpc error") && !line.has_any(&UNREACHABLE) && !has_phrase(&line.message, &CLIENT) {
+        ("SidecarRefused", "that is the answer of a service of the control plane, whose log tells why")
     } else {
         let (role, _) = SERVICES.iter().find(|(_, names)| line.has_any(names))?;
         return Some(("ControlPlaneUnreachable", app.way_to(*role)));
@@ -129,7 +136,7 @@ pub fn component(app: &Subject<'_>, line: &Line) -> Cause {
         &format!("{START_SERVER}; a network policy may also drop the connection")
     } else if line.has_any(&UNREACHABLE) {
         START_SERVER
-    } else if line.has_any(&UNAUTHORIZED) {
+    } else if has_phrase(&line.message, &UNAUTHORIZED) {
         "correct the credentials in the Component or its Secret"
     } else {
         "correct the Component"

@@ -241,9 +241,10 @@ impl<'a> Subject<'a> {
         if self.evidence.stopped.contains(&role) {
             return format!("{name} has no ready replica; `kubectl dapr check` tells why");
         }
-        format!(
-            "let the pod reach {name}, which a NetworkPolicy or its DNS may prevent; `kubectl dapr check` tests {name}"
-        )
+        match self.pods.iter().find(|pod| self.evidence.identity.mismatch(pod).is_some()) {
+            Some(cut_off) => format!("`{}`", cut_off.restart_command()),
+            None => format!("`kubectl dapr check` tests {name}; if it works, a NetworkPolicy or DNS may be in the way"),
+        }
     }
 
     /// The command that shows a container's log.

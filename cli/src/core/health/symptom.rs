@@ -77,6 +77,10 @@ impl<'a> Symptom<'a> {
         !self.total.only_fails()
     }
 
+    pub fn has_failed_repeatedly(&self) -> bool {
+        self.total.failures() >= FAILURES.into()
+    }
+
     /// Whether the counters show real errors, rather than possibly normal answers such as a missing optional secret.
     pub fn is_unambiguous(&self) -> bool {
         let Counts { errors, ambiguous, refusals, .. } = self.counts;
@@ -110,7 +114,8 @@ impl<'a> Symptom<'a> {
         };
         let recent = match self.extent {
             Extent::All | Extent::Some => format!("{} in {:.0}s, ", share(self.counts), self.seconds),
-            Extent::Ever | Extent::Past => String::new(),
+            _ if self.seconds > 0.0 => format!("no request in the last {:.0}s, ", self.seconds),
+            _ => String::new(),
         };
         let status = self.counts.status().map(|status| format!(", with {status}")).unwrap_or_default();
         format!("{recent}{} since the sidecar started{status}", share(self.total))
@@ -139,17 +144,15 @@ impl<'a> Streak<'a> {
         Self::of(lines.filter(|line| last == Some(line.wording())), now, pause)
     }
 
+    /// When the error of the newest line began. Earlier lines may have had another cause.
     pub fn since(&self) -> Option<Timestamp> {
-        self.0.last()?.time
-    }
-
-    pub fn length(&self) -> Option<SignedDuration> {
-        Some(self.0.first()?.time?.duration_since(self.since()?))
+        self.0.iter().take_while(|line| line.root_cause() == self.0[0].root_cause()).last()?.time
     }
 
     /// Whether the streak has at least `FAILURES` lines, and spans at least `time`.
     pub fn repeats_for(&self, time: SignedDuration) -> bool {
-        self.0.len() >= FAILURES.into() && self.length().is_some_and(|length| length >= time)
+        let length = || Some(self.0.first()?.time?.duration_since(self.0.last()?.time?));
+        self.0.len() >= FAILURES.into() && length() >= Some(time)
     }
 
     pub fn has_any(&self, parts: &[&str]) -> bool {

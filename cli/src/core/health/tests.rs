@@ -397,3 +397,14 @@ fn what_was_not_read_is_not_known_and_fails_no_strict_check() {
         assert!(report.passes_strictly());
     }
 }
+
+#[test]
+fn a_service_that_answers_with_an_error_is_not_called_unreachable() {
+    let reason = |error: &str| {
+        let line = format!("error from sentry SignCertificate: rpc error: code = Unavailable desc = {error}");
+        let waiting = json!({"name": "daprd", "ready": false, "state": {"running": {}}});
+        Shop::new().unready(600, waiting).logs(5, &[&line]).judged().apps[0].causes[0].reason
+    };
+    assert_eq!(reason("token review or pod look-up took too long"), "SidecarRefused");
+    assert_eq!(reason("connection error: desc = transport: dial tcp: i/o timeout"), "ControlPlaneUnreachable");
+}

@@ -103,6 +103,10 @@ pub fn quote(text: &str) -> String {
     masked(text).split_whitespace().collect::<Vec<_>>().join(" ").chars().take(LENGTH).collect()
 }
 
+pub fn has_credential(text: &str) -> bool {
+    PATTERNS.iter().any(|pattern| pattern.is_match(text))
+}
+
 /// Masks the password in the target of a call, which is an app ID or a URL, with or without its scheme.
 pub fn target(name: &str) -> String {
     match name.split_once(':') {

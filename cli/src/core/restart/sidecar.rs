@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use k8s_openapi::api::core::v1::{Container, Pod, PodSpec};
+use k8s_openapi::api::core::v1::{Container, EnvVar, Pod, PodSpec, Sysctl};
 use rules::sidecar::annotations::SKIPPED;
 
 use crate::core::facts::certificate::{Certificate, RetiredRoots, Trust};
@@ -11,12 +11,31 @@ use crate::core::facts::seen::Seen;
 use crate::core::output::mask::quote;
 use crate::core::output::words::some;
 
-/// The parts of a sidecar that are compared: its image, its arguments and its trust anchors.
+/// The variables that the injector sets by itself, without the trust anchors. Those of other webhooks may differ between
+/// a dry run and every real pod.
+const VARIABLES: [&str; 8] = [
+    "NAMESPACE",
+    "POD_NAME",
+    "DAPR_CONTROLPLANE_NAMESPACE",
+    "DAPR_CONTROLPLANE_TRUST_DOMAIN",
+    "DAPR_HOST_IP",
+    "DAPR_API_TOKEN",
+    "APP_API_TOKEN",
+    "GOMEMLIMIT",
+];
+/// The variable in which the injector lists those that it has set for the pod's annotations.
+const ANNOTATED: &str = "DAPR_ENV_KEYS";
+/// The prefix of the sysctls that the injector sets.
+const KEEPALIVES: &str = "net.ipv4.tcp_keepalive_";
+
+/// The parts of a sidecar that are compared.
 #[derive(Clone, Debug)]
 pub struct Sidecar {
     image: String,
     /// The command-line arguments, as the list of values of each flag.
     arguments: BTreeMap<String, Vec<String>>,
+    variables: BTreeMap<String, EnvVar>,
+    sysctls: Vec<Sysctl>,
     anchors: Vec<Certificate>,
 }
 
@@ -37,9 +56,12 @@ impl Sidecar {
         }
         // The app ID is not compared, because it may default to the pod's name, which differs in the dry run.
         arguments.remove("--app-id");
-        let anchors = daprd.env.iter().flatten().find(|variable| variable.name == "DAPR_TRUST_ANCHORS");
+        let variables: BTreeMap<_, _> = daprd.env.iter().flatten().map(|it| (it.name.clone(), it.clone())).collect();
+        let sysctls = pod.spec.iter().flat_map(|spec| &spec.security_context).flat_map(|it| &it.sysctls).flatten();
+        let sysctls = sysctls.filter(|sysctl| sysctl.name.starts_with(KEEPALIVES)).cloned().collect();
+        let anchors = variables.get("DAPR_TRUST_ANCHORS");
         let anchors = Certificate::from_pem(anchors.and_then(|it| it.value.as_deref()).unwrap_or_default().as_bytes());
-        Some(Self { image: daprd.image.clone().unwrap_or_default(), arguments, anchors })
+        Some(Self { image: daprd.image.clone().unwrap_or_default(), arguments, variables, sysctls, anchors })
     }
 
     /// Extracts the sidecar from the pod that a dry run returned. The error says why a restart would not bring a
@@ -75,13 +97,27 @@ impl Sidecar {
         }
     }
 
-    /// Describes how this sidecar differs from `given`, the one that a new pod would get. For arguments it names only
-    /// the flags, never their values.
+    fn annotated(&self) -> impl Iterator<Item = &str> {
+        self.variables.get(ANNOTATED).into_iter().flat_map(|listed| &listed.value).flat_map(|names| names.split(' '))
+    }
+
+    /// Describes how this sidecar differs from `given`, the one that a new pod would get. It names flags, variables and
+    /// sysctls, but never their values.
     pub fn differences(&self, given: &Self) -> Vec<String> {
         let image = (self.image != given.image).then(|| format!("image: {} instead of {}", self.image, given.image));
         let flags = self.arguments.keys().chain(given.arguments.keys());
-        let flags: BTreeSet<_> = flags.filter(|flag| self.arguments.get(*flag) != given.arguments.get(*flag)).collect();
-        let arguments = (!flags.is_empty()).then(|| format!("arguments: {}", some(flags)));
-        [image, arguments, self.lack_of(&given.anchors)].into_iter().flatten().collect()
+        let flags = flags.filter(|flag| self.arguments.get(*flag) != given.arguments.get(*flag)).map(String::as_str);
+        // A dry run lacks the variables of a default for `dapr.io/env`, so those that only this sidecar lists are left out.
+        let own = VARIABLES.into_iter().filter(|name| self.annotated().all(|listed| listed != *name));
+        let variables = own.chain(given.annotated()).filter(|it| self.variables.get(*it) != given.variables.get(*it));
+        let sysctls = self.sysctls.iter().chain(&given.sysctls);
+        let sysctls = sysctls.filter(|it| self.sysctls.contains(it) != given.sysctls.contains(it)).map(|it| &*it.name);
+        let named = |what, names: BTreeSet<&str>| (!names.is_empty()).then(|| format!("{what}: {}", some(names)));
+        let settings = [
+            named("arguments", flags.collect()),
+            named("variables", variables.collect()),
+            named("sysctls", sysctls.collect()),
+        ];
+        [image].into_iter().chain(settings).chain([self.lack_of(&given.anchors)]).flatten().collect()
     }
 }

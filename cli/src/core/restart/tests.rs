@@ -257,3 +257,25 @@ fn a_restart_fails_without_progress_and_if_a_new_pod_is_outdated_too() {
     let outdated = pod("new", |pod| pod["spec"]["containers"][0]["image"] = json!("daprd:1.17.5"));
     assert!(outcomes(outdated, true, &[(0, &[])])[0].starts_with("a new pod is outdated too: image"));
 }
+
+#[test]
+fn only_the_variables_and_sysctls_of_the_injector_are_compared_and_no_value_is_shown() {
+    let with = |variables: &[(&str, &str)], sysctls: &[(&str, &str)]| {
+        let list =
+            |all: &[(&str, &str)]| all.iter().map(|(name, value)| json!({"name": name, "value": value})).collect();
+        sidecar(&pod("a", |pod| {
+            pod["spec"]["containers"][0]["env"] = list(variables);
+            pod["spec"]["securityContext"]["sysctls"] = list(sysctls);
+        }))
+    };
+    let domain = "DAPR_CONTROLPLANE_TRUST_DOMAIN";
+    let old = with(&[(domain, "a"), ("PIN", "1"), ("DAPR_ENV_KEYS", "PIN")], &[]);
+    let new = [(domain, "b"), ("GOMEMLIMIT", "9"), ("PIN", "2"), ("DAPR_ENV_KEYS", "PIN")];
+    assert_eq!(
+        old.differences(&with(&new, &[("net.ipv4.tcp_keepalive_time", "10")])),
+        [format!("variables: {domain}, GOMEMLIMIT, PIN"), "sysctls: net.ipv4.tcp_keepalive_time".into()]
+    );
+    let by_default =
+        with(&[("GOMEMLIMIT", "1"), ("DAPR_ENV_KEYS", "GOMEMLIMIT"), ("OF_A_MESH", "a")], &[("other", "1")]);
+    assert_eq!(by_default.differences(&with(&[("GOMEMLIMIT", "9"), ("OF_A_MESH", "b")], &[])), [""; 0]);
+}

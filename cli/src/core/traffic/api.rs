@@ -20,7 +20,7 @@ const APIS: [(Kind, &str, &str); 12] = [
     (Kind::Secret, "secrets", "Secret"),
     (Kind::Configuration, "configuration", "Configuration"),
     (Kind::Conversation, "conversation", "Converse"),
-    (Kind::Crypto, "crypto subtlecrypto", "crypt Subtle"),
+    (Kind::Crypto, "crypto subtlecrypto", "Encrypt Decrypt Subtle"),
     (Kind::Lock, "lock unlock", "Lock Unlock"),
 ];
 
@@ -44,14 +44,17 @@ fn of_path(path: &str) -> Option<Peer> {
 }
 
 /// Determines the kind of a gRPC request from its method. Of the requests of other sidecars, only the calls of
-/// actors count here. `None` also for those of workflow workers and of this plugin, and for any other method of Dapr's
-/// API that matches no entry of `APIS`.
+/// actors count here. `None` also for those of workflow workers and of this plugin, for those about the sidecar itself,
+/// and for the streams of subscribers, whose messages are counted as deliveries.
 fn of_method(method: &str) -> Option<Peer> {
     let kind = match method.trim_start_matches('/').split_once('/')? {
         ("TaskHubSidecarService", name) if !["StartInstance", "RaiseEvent"].contains(&name) => return None,
-        ("dapr.proto.runtime.v1.Dapr" | "TaskHubSidecarService", name) => {
-            APIS.iter().find(|(.., parts)| parts.split(' ').any(|part| name.contains(part)))?.0
-        }
+        ("dapr.proto.runtime.v1.Dapr", "GetMetadata" | "SetMetadata" | "Shutdown") => return None,
+        ("dapr.proto.runtime.v1.Dapr", name) if name.starts_with("SubscribeTopicEvents") => return None,
+        ("dapr.proto.runtime.v1.Dapr" | "TaskHubSidecarService", name) => APIS
+            .iter()
+            .find(|(.., parts)| parts.split(' ').any(|part| name.contains(part)))
+            .map_or(Kind::Other, |it| it.0),
         ("dapr.proto.internals.v1.ServiceInvocation", "CallActor") => {
             return Some(Peer { kind: Kind::Serve, name: "clients of actors".into(), topic: None });
         }
@@ -68,6 +71,8 @@ fn outcome(kind: Kind, status: &str) -> Outcome {
     match status {
         _ if status == "OK" || status.starts_with(['1', '2', '3']) => Outcome::Success,
         "409" | "Aborted" | "AlreadyExists" | "Canceled" => Outcome::Refusal,
+        // Nothing is known about such a building block, so what is missing may be an index or a file.
+        "NotFound" if kind == Kind::Other => Outcome::Refusal,
         _ if kind.has_component() || matches!(status, "401" | "403") => kind.failure(),
         "InvalidArgument" | "NotFound" | "ResourceExhausted" | "FailedPrecondition" | "OutOfRange"
         | "Unauthenticated" => Outcome::Refusal,

@@ -39,6 +39,8 @@ pub enum Kind {
     Conversation,
     Crypto,
     Lock,
+    /// A request to a Component of any other building block, such as search, or one that is newer than this program.
+    Other,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]

@@ -97,7 +97,14 @@ impl Scrape {
             started: page.sum("process_start_time_seconds"),
         };
         scrape.read_calls(page);
-        for (name, kind) in COMPONENTS {
+        // The metrics of every building block that has Components have such a name, and the label `success`.
+        let counters = page.0.lines().filter_map(|line| line.strip_prefix("dapr_component_")?.split_once("_count{"));
+        let others = counters.filter(|(_, rest)| rest.contains("success=")).map(|(name, _)| (name, Kind::Other));
+        let others =
+            others.filter(|(name, _)| !name.starts_with("job") && COMPONENTS.iter().all(|it| !name.starts_with(it.0)));
+        for (name, kind) in
+            others.filter(|(name, _)| !name.ends_with("_latencies")).chain(COMPONENTS).collect::<BTreeSet<_>>()
+        {
             scrape.read_component(page, name, kind);
         }
         for (name, kind, key) in WORK {

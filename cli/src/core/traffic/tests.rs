@@ -105,3 +105,21 @@ fn the_password_in_a_called_url_is_not_shown() {
         }
     }
 }
+
+#[test]
+fn a_building_block_without_a_name_here_is_counted_once() {
+    let call = |method: &str| {
+        let labels =
+            format!("grpc_server_method=\"/dapr.proto.runtime.v1.Dapr/{method}\",grpc_server_status=\"Internal\"");
+        format!("dapr_grpc_io_server_completed_rpcs{{{labels}}} 4\n")
+    };
+    let search = ["count", "latencies_count"]
+        .map(|end| format!("dapr_component_search_{end}{{component=\"books\",success=\"false\"}} 4\n"));
+    let page = between("", &(call("SearchAlpha1") + &search.concat()));
+    assert!(
+        page.contains("other building blocks books - 2.0 100.0%") && page.matches("other building").count() == 1,
+        "{page}"
+    );
+    assert!(between("", &call("GetBinaryFileAlpha1")).contains("other building blocks - - 2.0 100.0%"));
+    assert!(between("", &call("GetMetadata")).contains("No requests"));
+}

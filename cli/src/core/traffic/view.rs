@@ -21,6 +21,7 @@ impl Kind {
             Self::Conversation => "conversation",
             Self::Crypto => "cryptography",
             Self::Lock => "locks",
+            Self::Other => "other building blocks",
             Self::Job => "runs jobs",
             Self::Reminder => "runs reminders",
             Self::Activity => "runs activity",

@@ -70,7 +70,12 @@ struct Reader {
     steps: Vec<Step>,
     /// The index in `steps` of each step that has a duration, by the ID of the event that began it.
     positions: HashMap<i32, usize>,
+    /// The ends that were stored before their beginnings, as happens under load, by the same IDs.
+    early_ends: HashMap<i32, End>,
 }
+
+/// The time, the output and the error with which a step has ended.
+type End = (Option<Timestamp>, Option<String>, Option<String>);
 
 impl Reader {
     fn begin(&mut self, kind: Kind, name: String, event: &Event) -> &mut Step {
@@ -80,17 +85,21 @@ impl Reader {
             self.positions.insert(event.id, self.steps.len());
         }
         let app_id = event.router.as_ref().and_then(|router| router.target_app.clone()).filter(|_| lasts);
-        let (instance, due, is_retry, error, input, output) = Default::default();
-        let ended = began.filter(|_| !lasts);
+        let (instance, due, is_retry, input) = Default::default();
+        let early_end = lasts.then(|| self.early_ends.remove(&event.id)).flatten();
+        let (ended, output, error) =
+            early_end.map_or((began.filter(|_| !lasts), None, None), |end| (end.0.max(began), end.1, end.2));
         self.steps.push(Step { kind, name, app_id, instance, began, ended, due, is_retry, error, input, output });
         self.steps.last_mut().expect("it was just added")
     }
 
     /// Ends the step that was begun by the event with the ID `of`, and records its output or error.
     fn end(&mut self, of: i32, event: &Event, (output, error): (Option<String>, Option<String>)) {
-        let step = self.positions.get(&of).and_then(|at| self.steps.get_mut(*at));
-        if let Some(step) = step.filter(|step| step.ended.is_none()) {
-            (step.ended, step.output, step.error) = (time(event.time), output, error);
+        let end = (time(event.time), output, error);
+        match self.positions.get(&of).map(|at| &mut self.steps[*at]) {
+            Some(step) if step.ended.is_none() => (step.ended, step.output, step.error) = end,
+            Some(_) => {}
+            None => _ = self.early_ends.entry(of).or_insert(end),
         }
     }
 

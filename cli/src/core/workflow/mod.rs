@@ -89,6 +89,7 @@ impl Workflows {
                 let keys = parent.children.iter().map(|(app_id, id)| [&parent.namespace, app_id, id].map(Clone::clone));
                 let found = keys.filter_map(|key| causes.get(&key)).max_by_key(|cause| cause.is_stuck).cloned();
                 parent.standstill = found.or(parent.standstill.take());
+                parent.advise_new_start();
             }
         }
     }

@@ -10,17 +10,19 @@ use rules::nearest;
 use super::history::Kind;
 use super::instance::{Instance, Standstill};
 use super::status::Status;
-use super::steering::{Action, word};
+use super::steering::Action;
 use super::{Host, Hosts, Step};
 use crate::core::facts::log::{Line, Log};
 use crate::core::jobs::{JANITOR, Job};
-use crate::core::output::words::{count, span, when};
+use crate::core::output::words::{count, span, when, word};
 
 /// The min number of consecutive failures that make an instance count as stuck. Fewer may be chance.
 const FAILURES: usize = 3;
 /// How long failures must have lasted to make an instance count as stuck. Their number alone is not enough, because
 /// daprd 1.19 retries within 50 ms.
 const GRACE_PERIOD: SignedDuration = SignedDuration::from_secs(30);
+
+const LOST: &str = "WorkLost";
 
 /// The evidence about one instance.
 struct Case<'a> {
@@ -55,6 +57,18 @@ impl Instance {
         } else {
             (Some(case.standstill()), case.open(Kind::Child).filter_map(child).collect())
         };
+        self.advise_new_start();
+    }
+
+    /// Gives an instance whose work is lost the commands that end it and run it again, as far as there are any.
+    pub fn advise_new_start(&mut self) {
+        let fix = self.command(Action::Terminate).map(|terminate| match self.command(Action::Rerun) {
+            Some(rerun) => format!("`{terminate}`, and then `{rerun}`, which repeats its activities"),
+            None => format!("`{terminate}`, and then let the app start it anew"),
+        });
+        if let Some(cause) = self.standstill.as_mut().filter(|cause| cause.reason == LOST) {
+            cause.fix = fix.or(cause.fix.take());
+        }
     }
 
     /// The cause for a parent that waits for this instance, if this one is stuck, is suspended, or had ended long before
@@ -73,10 +87,10 @@ impl Instance {
 }
 
 impl Standstill {
-    /// The cause if what a workflow waits for can no longer come about. `why` says so.
+    /// The cause if what a workflow waits for can no longer come about. `why` says so, and
+    /// [`Instance::advise_new_start`] completes the fix.
     pub fn lost(why: &str) -> Self {
-        let fix = "terminate it, and rerun it or start it anew; a purge, or a restore of the scheduler's jobs, can cause this";
-        stuck("WorkLost", format!("{why}, but it still waits for that"), fix)
+        stuck(LOST, format!("{why}, but it still waits for that"), "terminate it, and start it anew")
     }
 }
 

@@ -3,7 +3,7 @@
 
 use super::host::Gateway;
 use super::instance::Instance;
-use crate::core::output::words::escaped;
+use crate::core::output::words::{escaped, word};
 
 /// A shell prefix that prints its process ID, and then runs the following words as a command with that same ID. It is
 /// put before `kubectl port-forward`.
@@ -22,12 +22,6 @@ pub enum Action<'a> {
     Purge,
     /// Raises the external event with this name.
     Raise(&'a str),
-}
-
-/// Quotes text as a single word for a POSIX shell, if it needs quotes.
-pub fn word(text: &str) -> String {
-    let is_plain = !text.is_empty() && text.bytes().all(|c| c.is_ascii_alphanumeric() || b"-_./:".contains(&c));
-    if is_plain { text.into() } else { format!("'{}'", text.replace('\'', r"'\''")) }
 }
 
 impl Instance {

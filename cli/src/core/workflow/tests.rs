@@ -287,3 +287,14 @@ fn a_child_that_cannot_tell_its_parent_makes_both_stuck() {
     );
     assert!(format!("{:?}", all.counts_view()).contains("1 completed, stuck; 1 running, stuck"));
 }
+
+#[test]
+fn an_end_that_is_stored_before_its_beginning_still_ends_its_step() {
+    let paid = What::ActivityCompleted(Completed { of: 3, output: Some("paid".into()) });
+    let all = [paid, failure(4), What::TimerFired(Fired { of: 5 }), activity("pay"), activity("mail"), timer(None)];
+    let events =
+        (0..).zip(all).map(|(id, what)| Event { id, time: Some(at(id.into())), what: Some(what), ..Event::default() });
+    let steps = history::steps(events.collect());
+    assert!(steps.len() == 3 && steps.iter().all(|step| step.ended == step.began), "{steps:?}");
+    assert_eq!((steps[0].output.as_deref(), steps[1].error.is_some()), (Some("paid"), true));
+}

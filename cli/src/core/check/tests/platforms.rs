@@ -92,3 +92,19 @@ fn overlapping_budgets_and_the_warnings_of_the_chart_are_notes() {
     assert_link_exists(new[2].link.unwrap());
     assert!(report.passes_strictly() && report.checks.len() == before.len() + 3);
 }
+
+#[test]
+fn a_sidecar_that_expects_another_trust_domain_or_namespace_fails_the_check() {
+    let status = |trust_domain: &str, namespace: &str| {
+        let mut facts = healthy();
+        let sentry = facts.services.as_mut().unwrap().iter_mut().find(|it| it.role == Role::Sentry).unwrap();
+        sentry.replicas[0].pod = sample::pod_with("sentry-0", "1.19.3", &["--trust-domain", "new"]);
+        let daprd = facts.pods.as_mut().unwrap()[0].container.as_mut().unwrap();
+        (daprd.trust_domain, daprd.control_plane_namespace) = (Some(trust_domain.into()), Some(namespace.into()));
+        Report::health(&facts).checks.iter().find(|row| row.id == "sidecar-identity").unwrap().verdict.status
+    };
+    assert_eq!(
+        [status("new", "shop"), status("old", "shop"), status("new", "other")],
+        [Status::Ok, Status::Failed, Status::Failed]
+    );
+}

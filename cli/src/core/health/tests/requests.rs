@@ -297,3 +297,60 @@ fn the_backend_of_a_failing_component_is_looked_up_among_many() {
     let backends = Questions::new(&sample::survey(shop.objects), &shop.evidence.answers).backends;
     assert_eq!((backends.len(), &*backends[0].name), (50, "cache"));
 }
+
+#[test]
+fn a_subject_its_duration_and_its_error_belong_to_one_failure() {
+    let run =
+        |name: &str| format!(r#"dapr_runtime_workflow_execution_count{{status="failed",workflow_name="{name}"}}"#);
+    let line = |at: i64| {
+        let why = if at > 9 { "no such app" } else { "connection refused" };
+        format!(
+            "{} t level=warning msg=\"Workflow actor 'a': execution failed with an error and is tried again in a while: {why}\"\n",
+            ago(10 * at)
+        )
+    };
+    let failing = |start, rising: &[&str], still: &[&str]| {
+        let mut shop = store().without_endpoints().counts_from(start, 8, rising, still);
+        shop.objects[1]["spec"]["metadata"]
+            .as_array_mut()
+            .unwrap()
+            .push(json!({"name": "actorStateStore", "value": "true"}));
+        shop.answers().log = Ok(Log::read(&(0..30).rev().map(line).collect::<String>(), None));
+        let causes = shop.judged().apps.remove(0).causes;
+        causes.into_iter().filter(|it| it.reason == "HandlerFails").map(|it| it.message).collect::<Vec<_>>()
+    };
+    let told = failing(1, &[&run("retry")], &[&run("once")]);
+    assert!(
+        told[0].starts_with("the workflow retry has failed for at least 90s") && told[0].ends_with("refused"),
+        "{told:?}"
+    );
+    assert!(
+        told[1].starts_with("the workflow once has failed earlier (no request in the last 8s")
+            && !told[1].contains("refused"),
+        "{told:?}"
+    );
+    let both = failing(9, &[&run("a"), &run("b")], &[]);
+    assert!(both.len() == 2 && both.iter().all(|it| !it.contains("at least") && !it.contains("refused")), "{both:?}");
+}
+
+#[test]
+fn an_error_that_has_stopped_stands_below_one_that_goes_on() {
+    let apps = store().started(3600).counts(2, &[TICK, &TICK.replace("false", "true")], &[FAILS]).judged();
+    let told: Vec<_> = apps.apps[0].causes.iter().map(|it| it.message.split(" (").next().unwrap()).collect();
+    assert_eq!(told, ["the handler of the binding round fails at times", "the Component store has failed earlier"]);
+}
+
+#[test]
+fn a_sidecar_that_expects_another_control_plane_is_cut_off_and_the_network_is_not_blamed() {
+    let mut shop = Shop::new().job(None, 0).reports(json!({}));
+    shop.objects[0]["spec"]["containers"][0]["env"] =
+        json!([{"name": "DAPR_CONTROLPLANE_TRUST_DOMAIN", "value": "old"}]);
+    shop.evidence.identity.trust_domain = Some("new".into());
+    let told = format!("{:?}", shop.judged().apps[0].causes);
+    assert!(
+        told.contains("the trust domain old, but the control plane has new") && !told.contains("NetworkPolicy"),
+        "{told}"
+    );
+    let lost = Shop::new().job(None, 0).repeats(90, "Failed to connect to scheduler host: timeout");
+    assert_eq!(lost.judged().apps[0].health, Health::Degraded);
+}

@@ -52,7 +52,7 @@ fn failed_requests_get_a_role_for_one_secret_even_if_the_app_has_stopped_asking(
     for words in [
         shop().counts(2, &[FAILS], &[]).is(Health::Healthy, "(ComponentFails)"),
         shop().counts(2, &[], &[FAILS]).is(Health::Healthy, "(ComponentFails)"),
-        shop().counts(2, &[], &[FAILS, works]).is(Health::Healthy, "(SecretForbidden)"),
+        shop().counts(2, &[], &[FAILS, works]).is(Health::Healthy, "(ComponentFails)"),
     ] {
         assert!(words.contains("--namespace shop --verb get --resource secrets --resource-name SECRET`"), "{words}");
     }

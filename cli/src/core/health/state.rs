@@ -1,38 +1,63 @@
-//! Finds the log lines about failing requests, and tells real errors from the answers of normal work, such as a missing
-//! optional secret, the conflict of an ETag, or the retries of one bad message.
+//! The one rule by which failing requests are judged. It finds the log lines about them, and tells real errors from
+//! the answers of normal work, such as a missing optional secret or the retries of one bad message.
 
 use std::collections::BTreeSet;
 
 use super::peers::Target;
-use super::subject::{RECENT, Running, Subject};
-use super::symptom::{Extent, FAILURES, PAUSE, Streak};
-use crate::core::facts::log::Line;
+use super::secrets;
+use super::subject::{GRACE, RECENT, Running, Subject};
+use super::symptom::{Extent, FAILURES, PAUSE, REPEATS, Streak};
+use crate::core::facts::log::{Line, has_phrase};
 use crate::core::jobs::INTERNAL;
 use crate::core::traffic::{Kind, Peer};
 
 /// Substrings of daprd's log lines about deliveries of messages to the app.
 pub const DELIVERIES: [&str; 3] = ["pub/sub event", "subscribed message", "bulk subscribe"];
-/// Substrings of the errors that are answers of normal work.
-const NORMAL: [&str; 10] = [
-    "etag",
-    "ETag",
-    "not found",
-    "NotFound",
-    "not exist",
-    "NoSuchKey",
-    "status code 404",
-    "status code 409",
-    "DROP status",
-    "dropping expired",
-];
+/// The phrases of the errors that are answers of normal work.
+const NORMAL: [&str; 8] =
+    ["etag", "not found", "not exist", "no such key", "code 404", "code 409", "drop status", "dropping expired"];
 
-/// What the failures of requests stand for.
+/// What the failures of the requests to one target amount to.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Meaning {
-    Error,
-    /// Neither the counters nor the log tell errors from normal work.
+pub enum State {
+    /// A fault: the target is known to be unable to answer, or errors without a success have lasted.
+    Broken,
+    /// Failures without a success have lasted, but nothing tells them from normal work.
     Unclear,
+    /// The failures are answers of normal work.
     Normal,
+    /// No request succeeds, but that has not lasted.
+    Brief,
+    /// Other requests succeed.
+    Partial,
+    /// Neither the counters nor the log show a failure now.
+    Stopped,
+}
+
+impl State {
+    /// The rule for all requests. `None` for an old failure among successes, which nothing else supports.
+    pub fn of(
+        target @ Target { app, sidecar, symptom, .. }: &Target<'_, '_>,
+        streak: &Streak<'_>,
+        is_blocked: bool,
+    ) -> Option<Self> {
+        let age = sidecar.daprd.started.map(|started| app.evidence.now.duration_since(started));
+        let has_lasted = symptom.has_lasted(age) || streak.repeats_for(GRACE);
+        Some(match (symptom.extent, meaning(target, streak)) {
+            (Extent::Some, _) => Self::Partial,
+            // Many apps ask for their Secrets only at their start, and Kubernetes may have refused some.
+            (Extent::Past, _) if secrets::is_kubernetes_store(app, symptom.peer) && streak.0.is_empty() => {
+                Self::Stopped
+            }
+            (Extent::Past, _) if !is_blocked && !streak.repeats_for(REPEATS) => return None,
+            (Extent::Past, _) if streak.0.is_empty() => Self::Stopped,
+            (_, meaning) if is_blocked || has_lasted && meaning == Self::Broken => Self::Broken,
+            (Extent::Ever, _) if streak.0.is_empty() => Self::Stopped,
+            (_, Self::Normal) => Self::Normal,
+            (Extent::All, Self::Unclear) if has_lasted => Self::Unclear,
+            _ => Self::Brief,
+        })
+    }
 }
 
 /// Whether a log line is about the target's requests.
@@ -52,6 +77,8 @@ pub fn is_about(target: &Target<'_, '_>, line: &Line) -> bool {
         _ if line.has_any(&DELIVERIES) => false,
         Kind::Job => line.has_any(&["triggered job", "app job"]),
         Kind::Schedule => line.names("job") && !line.has("invoke"),
+        // These lines name an instance, and not its workflow. One that has hardly failed cannot have repeated them.
+        Kind::Execution if !target.symptom.has_failed_repeatedly() => false,
         Kind::Execution | Kind::Reminder if *kind == Kind::Execution || name.starts_with(INTERNAL) => {
             line.has(": execution ") && line.has("Workflow actor") != name.ends_with(".activity")
         }
@@ -67,35 +94,36 @@ pub fn is_about(target: &Target<'_, '_>, line: &Line) -> bool {
     }
 }
 
-/// Returns the error that the log keeps repeating about the target, and what the failures mean.
-pub fn hear<'a>(target: &Target<'_, 'a>) -> (Streak<'a>, Meaning) {
-    let (symptom, lines) = (target.symptom, || target.sidecar.failures().filter(|line| is_about(target, line)));
+/// The error that the log keeps repeating about the target.
+pub fn streak<'a>(target @ Target { app, sidecar, symptom, .. }: &Target<'_, 'a>) -> Streak<'a> {
     // Events may be rare. If none has ever got through, a long pause between their errors does not mean that it is over.
     let pause = if symptom.has_worked() || !symptom.peer.kind.is_inbound() { PAUSE } else { RECENT };
-    let streak = Streak::of_last(lines(), target.app.evidence.now, pause);
-    let lines = if streak.0.is_empty() { lines().collect() } else { streak.0.clone() };
-    let ids = lines
-        .iter()
-        .filter_map(|line| line.message.split_once("processing pub/sub event ")?.1.split([',', ':']).next());
+    Streak::of_last(sidecar.failures().filter(|line| is_about(target, line)), app.evidence.now, pause)
+}
+
+/// What the failures amount to if they last.
+fn meaning(target @ Target { sidecar, symptom, .. }: &Target<'_, '_>, streak: &Streak<'_>) -> State {
+    let lines =
+        sidecar.failures().filter(|line| is_about(target, line) && line.time >= streak.0.last().and_then(|it| it.time));
+    let ids = lines.filter_map(|line| line.message.split_once("processing pub/sub event ")?.1.split([',', ':']).next());
     let are_retries = (1..FAILURES.into()).contains(&ids.collect::<BTreeSet<_>>().len());
     let is_http_binding = target.component().is_some_and(|one| one.has_type("bindings.http"));
-    let meaning = match () {
+    match () {
         // A delivery is refused without an error only on purpose, and without a log line if no route matches.
-        () if symptom.peer.kind == Kind::Consume && symptom.counts.errors == 0.0 => Meaning::Normal,
-        () if are_retries && !holds_up_messages(target) => Meaning::Normal,
+        () if symptom.peer.kind == Kind::Consume && symptom.counts.errors == 0.0 => State::Normal,
+        () if are_retries && !holds_up_messages(target) => State::Normal,
         () if streak.status() == Some("404") && is_for_all_apps(target) => {
             let mut sidecars = target.neighbours().flat_map(Subject::serving).filter_map(Running::reading);
             let has_a_taker = sidecars.any(|it| it.total.get(symptom.peer).is_some_and(|it| it.successes > 0.0));
-            if has_a_taker { Meaning::Normal } else { Meaning::Unclear }
+            if has_a_taker { State::Normal } else { State::Unclear }
         }
         // One failure says little about requests that have succeeded before.
-        () if symptom.has_worked() && symptom.counts.failures() < 2.0 && streak.0.is_empty() => Meaning::Unclear,
-        () if symptom.is_unambiguous() && !is_http_binding => Meaning::Error,
-        () if streak.words().is_some_and(|words| NORMAL.iter().any(|part| words.contains(part))) => Meaning::Normal,
-        () if streak.0.len() >= FAILURES.into() || symptom.has_changed() => Meaning::Error,
-        () => Meaning::Unclear,
-    };
-    (streak, meaning)
+        () if symptom.has_worked() && symptom.counts.failures() < 2.0 && streak.0.is_empty() => State::Unclear,
+        () if symptom.is_unambiguous() && !is_http_binding => State::Broken,
+        () if streak.words().is_some_and(|words| has_phrase(&words, &NORMAL)) => State::Normal,
+        () if streak.0.len() >= FAILURES.into() || symptom.has_changed() => State::Broken,
+        () => State::Unclear,
+    }
 }
 
 /// Whether the failing topic has a Subscription without scopes, which also applies to apps that were never meant to
