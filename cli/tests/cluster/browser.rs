@@ -68,8 +68,6 @@ fn each_page_is_reached_by_its_link_is_readable_in_both_themes_and_loads_nothing
         ("cart", 200, "withheld from cart-0, cart-1"),
         ("Resources", 200, "shop Component orders state.in-memory billing"),
         ("orders", 200, "Apps that get it"),
-        ("Resources", 200, "Findings"),
-        ("DAPR", 200, "kubectl dapr explain DAPR"),
         ("Map", 200, "pubsub.in-memory"),
         ("billing", 200, "its scopes are cart"),
         ("Actors", 200, "no actor state store"),
@@ -102,6 +100,8 @@ fn the_text_of_users_stays_text() {
         assert_has(&browser.text(), &[text]);
         assert_eq!(browser.count("img, script"), 0, "{link}");
     }
+    assert_eq!([browser.follow("Resources"), browser.follow("DAPR1003")], [200; 2]);
+    assert_has(&browser.text(), &["Lines with - cause the finding", "kubectl dapr explain DAPR1003"]);
     browser.follow("Apps");
     browser.enter(text);
     // The cause of `billing` quotes it too.
