@@ -149,6 +149,7 @@ async fn restore(flags: &Connection, backup: &backup::Verified<'_>, options: bac
 }
 
 async fn save_from_volumes(cluster: &Cluster, folder: &Path, claim: Option<String>, image: Option<&str>) -> Result<()> {
+    ensure!(!folder.exists(), "{} exists: name a new folder, or restore this one without --from-…", folder.display());
     let readers = backup::Readers::new(cluster, image);
     let saved = match claim {
         Some(claim) => unless_interrupted(readers.save_scheduled(&claim, folder)).await,

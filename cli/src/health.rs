@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use futures::StreamExt as _;
 use futures::future::join_all;
+use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1 as k8s;
 
 use crate::cluster::{Cluster, Run};
@@ -114,13 +115,14 @@ pub async fn warnings(cluster: &Cluster, scope: Option<&str>) -> Seen<Vec<Event>
     cluster.objects(scope).with_fields("type=Warning").list(|event| Some(Event::read(event))).await
 }
 
-/// Returns the control plane services that have no ready replica, and the jobs in `scope`. Without a scheduler, the
-/// list of jobs is empty.
+/// Returns the control plane services that have no ready replica, and the jobs in `scope`. If no scheduler is
+/// installed, the list of jobs is empty.
 async fn control_plane(cluster: &Cluster, scope: Option<&str>) -> (Vec<Role>, Seen<Jobs>) {
     let pods = Role::ALL.map(async |role| Some((role, control_plane::pods(cluster, role).await.ok()?)));
     let pods: Vec<_> = join_all(pods).await.into_iter().flatten().collect();
     let stopped = service::stopped(&pods);
-    if pods.iter().any(|(role, pods)| *role == Role::Scheduler && pods.is_empty()) {
+    let has_no_pod = pods.iter().any(|(role, pods)| *role == Role::Scheduler && pods.is_empty());
+    if has_no_pod && cluster.own_objects::<StatefulSet>().get(Role::Scheduler.workload()).await == Err(Unseen::Absent) {
         return (stopped, Ok(Jobs::default()));
     }
     (stopped, jobs::read(cluster, &crate::core::jobs::in_namespace(scope), JOBS).await)

@@ -93,7 +93,8 @@ impl<'a> Readers<'a> {
         );
         let reader = self.start(&self.template().await?.reader((claim, BACKUPS), None, self.image)).await?;
         let command = ["/scheduler", "restore", "--check", "--print", &format!("{BACKUPS}/{file}")].map(Into::into);
-        let messages = self.run(&reader, command.into(), &draft.path().join(JOBS)).await?;
+        let messages = self.run(&reader, command.into(), &draft.path().join(JOBS)).await;
+        let messages = messages.with_context(|| format!("cannot read a backup from the claim {claim}"))?;
         for line in messages.lines() {
             eprintln!("{}", printable(&line.replace(BACKUPS, claim)));
         }

@@ -41,6 +41,12 @@ pub fn file(given: &Value, trust_domain: Option<&str>) -> String {
 /// The beginning of a comment that names a value which is not in the file.
 pub const LEFT_OUT: &str = "# left out: ";
 
+/// Whether a value may be a credential. That of a variable may, whatever its name, unless it is a flag of a service.
+fn is_private(path: &str, key: &str, value: &Value) -> bool {
+    let is_variable = path.ends_with("extraEnvVars.") && !key.starts_with("DAPRCP_");
+    is_variable || PRIVATE.contains(&key) || has_credential(&format!("{key}={value}"))
+}
+
 /// Copies the entries of a map that are `known` and have no credential. `known` is a map, or else allows any key.
 fn public(given: &Value, known: &Value, path: &str, left_out: &mut Vec<String>) -> Value {
     let entries =
@@ -48,7 +54,7 @@ fn public(given: &Value, known: &Value, path: &str, left_out: &mut Vec<String>) 
     let kept = entries.filter_map(|(key, value)| match value {
         Value::Object(_) => Some((key.clone(), public(value, &known[key], &format!("{path}{key}."), left_out))),
         Value::Null | Value::Bool(_) => Some((key.clone(), value.clone())),
-        _ if *value != "" && (PRIVATE.contains(&&**key) || has_credential(&format!("{key}={value}"))) => {
+        _ if *value != "" && is_private(path, key, value) => {
             left_out.push(format!("{path}{key}"));
             None
         }
@@ -72,7 +78,7 @@ mod tests {
         let ours = json!({
             "dapr_sentry": {"tls": {"issuer": {"keyPEM": "Zq1", "certPEM": "Zq2"}}, "replicas": 2},
             "dapr_scheduler": {"etcdClientPassword": 4711, "etcdClientPasswordSecret": {"key": "password"}},
-            "dapr_operator": {"extraEnvVars": {"HTTPS_PROXY": "http://a:Zq3@proxy", "TZ": "UTC"}, "resources": null},
+            "dapr_operator": {"extraEnvVars": {"DB_PIN": "Zq3", "DAPRCP_A": "b"}, "resources": null},
             "dapr_sidecar_injector": {"annotationDefaults": {"dapr.io/env": "PIN=Zq4"}},
         });
         let parent =
@@ -81,7 +87,7 @@ mod tests {
             let saved = file(given, Some("shop.example"));
             assert!(!saved.contains("Zq") && !saved.contains("4711"), "{saved}");
             for kept in
-                ["replicas: 2", "key: password", "TZ: UTC", "resources: null", "dapr_sentry.tls.issuer.keyPEM\n"]
+                ["replicas: 2", "key: password", "DAPRCP_A: b", "resources: null", "dapr_sentry.tls.issuer.keyPEM\n"]
             {
                 assert!(saved.contains(kept), "{kept}: {saved}");
             }

@@ -66,11 +66,6 @@ pub fn has_phrase(text: &str, phrases: &[&str]) -> bool {
     phrases.iter().any(|phrase| words.contains(&format!(" {phrase} ")))
 }
 
-/// The purely alphabetic words of a text. That leaves out IDs and numbers.
-fn plain_words(text: &str) -> impl Iterator<Item = &str> {
-    text.split(' ').filter(|word| word.trim_end_matches(':').chars().all(char::is_alphabetic))
-}
-
 impl Line {
     /// Parses one line, including the timestamp that the kubelet puts in front of it.
     fn read(line: &str) -> Self {
@@ -102,14 +97,15 @@ impl Line {
         }
     }
 
-    /// The first ten plain words of the message, which say what has failed, and are the same in each repetition.
-    pub fn wording(&self) -> Vec<&str> {
-        plain_words(&self.message).take(10).collect()
+    /// The purely alphabetic words of the message. That leaves out IDs and numbers, so repetitions of an error have the
+    /// same ones.
+    pub fn plain_words(&self) -> impl Iterator<Item = &str> {
+        self.message.split(' ').filter(|word| word.trim_end_matches(':').chars().all(char::is_alphabetic))
     }
 
-    /// The plain words after the last colon of the message, where Go's errors say why something has failed.
-    pub fn root_cause(&self) -> Vec<&str> {
-        plain_words(self.message.rsplit(": ").next().unwrap_or_default()).collect()
+    /// The first ten plain words, which say what has failed, but often not why.
+    pub fn wording(&self) -> Vec<&str> {
+        self.plain_words().take(10).collect()
     }
 
     /// Whether the line reports an error, rather than a mere warning, without being a debug line.

@@ -369,7 +369,15 @@ impl Obstacle {
                 Self::Exited { is_running: true, container, .. } if container != SIDECAR => 2,
                 _ => 1,
             });
-        stopped.unwrap_or_else(|| Self::NotReady(unready.first().map(|container| container.name.clone())))
+        let first = unready.first().map(|container| container.name.clone());
+        match (stopped, first) {
+            (Some(Self::Waits { container, reason, .. }), Some(init))
+                if reason == "PodInitializing" && init != container =>
+            {
+                Self::Waits { container, reason, message: Some(format!("the init container {init} still runs")) }
+            }
+            (stopped, first) => stopped.unwrap_or(Self::NotReady(first)),
+        }
     }
 
     fn of_container(status: &ContainerStatus) -> Option<Self> {
@@ -429,6 +437,15 @@ mod tests {
         ended["status"]["phase"] = json!("Succeeded");
         let other = json!({"metadata": {"name": "a", "annotations": {"dapr.io/enabled": "false"}}});
         assert!(Pod::of_app(&sample::typed(&ended)).is_none() && Pod::of_app(&sample::typed(&other)).is_none());
+    }
+
+    #[test]
+    fn an_init_container_that_holds_up_the_others_is_named() {
+        let status = json!({
+            "initContainerStatuses": [{"name": "schema", "ready": false, "state": {"running": {}}}],
+            "containerStatuses": [{"name": "app", "ready": false, "state": {"waiting": {"reason": "PodInitializing"}}}],
+        });
+        assert!(Obstacle::of(&sample::typed(&status)).to_string().ends_with("the init container schema still runs"));
     }
 
     #[test]

@@ -10,6 +10,7 @@ use crate::core::facts::given_up::GivenUp;
 use crate::core::facts::role::Role;
 use crate::core::jobs::{JANITOR, Job, title};
 use crate::core::output::words::{count, some};
+use crate::core::traffic::Kind;
 
 /// The number of failed attempts from which a job is reported as failing.
 const ATTEMPTS: u32 = 5;
@@ -26,7 +27,7 @@ pub fn causes(app: &Subject<'_>) -> Vec<Cause> {
         return logged;
     }
     let lost = given_up(app).map_or(logged, |cause| vec![cause]);
-    let waiting = failing(app).into_iter().chain(late(app)).min_by_key(|cause| !cause.is_fault);
+    let waiting = unscheduled(app).into_iter().chain(failing(app)).chain(late(app)).min_by_key(|cause| !cause.is_fault);
     waiting.into_iter().chain(lost).collect()
 }
 
@@ -56,6 +57,16 @@ fn refused(app: &Subject<'_>, sidecar: Running<'_>) -> Option<Cause> {
     }
     let line = recent(&[JOB_FAILED, "failed to invoke scheduled actor reminder"])?;
     Some(Cause::note("JobsFail", line.quote(), "the app's log tells why").since(line.time))
+}
+
+/// The fault if no scheduler is ready, and the app has had jobs, reminders or workflows. Its jobs cannot be read then.
+fn unscheduled(app: &Subject<'_>) -> Option<Cause> {
+    let mut peers = app.serving().filter_map(Running::reading).flat_map(|reading| reading.total.keys());
+    let is_needed =
+        peers.any(|peer| matches!(peer.kind, Kind::Job | Kind::Reminder | Kind::Activity | Kind::Execution));
+    let cause =
+        Cause::fault("JobsWait", "it gets no jobs, reminders or steps of workflows", app.way_to(Role::Scheduler));
+    (is_needed && app.evidence.stopped.contains(&Role::Scheduler)).then_some(cause)
 }
 
 /// The command that lists the app's jobs, for use in advice.
@@ -135,14 +146,9 @@ fn late(app: &Subject<'_>) -> Option<Cause> {
     let late: Vec<_> = app.jobs.iter().filter(is_late).collect();
     let job = late.first()?;
     let others = if late.len() > 1 { format!(", as are {} more", late.len() - 1) } else { String::new() };
-    let (reason, why, fix) = if app.evidence.stopped.contains(&Role::Scheduler) {
-        ("JobsLate", String::new(), app.way_to(Role::Scheduler))
-    } else if app.ready() == 0 {
-        (
-            "JobsWait",
-            "; no pod is ready".into(),
-            format!("start the app, or delete its jobs; `{}` lists them", list(app)),
-        )
+    let (reason, why, fix) = if app.ready() == 0 {
+        let fix = format!("start the app, or delete its jobs; `{}` lists them", list(app));
+        ("JobsWait", "; no pod is ready".into(), fix)
     } else if has_no_host(job) {
         let (what, fix) = match job.workflow_app() {
             Some(_) => ("workflow worker".into(), "let the app start its workflow worker"),

@@ -13,6 +13,7 @@ use crate::core::output::words::some;
 use crate::core::traffic::Kind;
 
 pub const START_SERVER: &str = "start its server, or correct the address in the Component";
+const ELSEWHERE: &str = "this namespace has none of that name, unlike";
 
 /// A reason why no request to a target can succeed, and the fix for it.
 pub type Obstacle = (String, String);
@@ -118,7 +119,7 @@ impl<'s, 'a> Target<'s, 'a> {
             || !self.app.knows_all(&["httpendpoints"])
             || self.app.resources().any(|one| one.kind == "HTTPEndpoint" && one.name == *name);
         (self.symptom.counts.is_of_api && !may_be_endpoint).then(|| match self.home() {
-            Some(home) => (format!("it is in the namespace {home}"), format!("call it as {name}.{home}")),
+            Some(home) => (format!("{ELSEWHERE} {home}"), format!("if that is meant, call it as {name}.{home}")),
             None => (
                 "this namespace has no such app".into(),
                 self.correct(self.neighbours().map(|app| app.id), "deploy it"),
@@ -158,7 +159,7 @@ impl<'s, 'a> Target<'s, 'a> {
             (Some(one), _) if one.allows(self.app.id) => ("the sidecar has not loaded it".into(), self.app.describe()),
             (Some(one), _) => (format!("its scopes are {}", some(&one.scopes)), "add the app to its scopes".into()),
             _ if !self.app.knows_all(&["components"]) => ("the sidecar has not loaded it".into(), self.app.describe()),
-            (None, Some(home)) => (format!("it is in the namespace {home}"), "create it in the app's namespace".into()),
+            (None, Some(home)) => (format!("{ELSEWHERE} {home}"), "create it in the app's namespace".into()),
             (None, None) => {
                 let known = self.app.components().map(|one| one.name.as_str());
                 ("the sidecar has no such Component".into(), self.correct(known, "create it"))

@@ -82,7 +82,7 @@ fn of_pod<'a>(app: &Subject<'a>, pod: &'a Pod) -> Option<Cause> {
     let Some(obstacle) = &pod.obstacle else {
         let exit = daprd.exit.as_ref().filter(|exit| !app.has_lasted(exit.at, RECENT))?;
         let cause = sidecar::exit(app, pod, exit);
-        let message = format!("it is ready again, but {}", cause.message);
+        let message = format!("it is ready again; the cause of its last exit was: {}", cause.message);
         return Some(Cause { message, has_stopped: true, ..cause.only_if(false) });
     };
     // A waiting pod without a warning Event is just pulling images or running init containers, and gets more time.

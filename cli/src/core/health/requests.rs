@@ -13,12 +13,13 @@ use crate::core::facts::log::Line;
 use crate::core::facts::pod::SIDECAR;
 use crate::core::facts::resource::Resource;
 use crate::core::jobs::INTERNAL;
-use crate::core::output::words::span;
+use crate::core::output::words::when;
 use crate::core::traffic::Kind;
 
 /// Substrings of log lines that are not reported as repeated errors. A working sidecar repeats some of them, and the
 /// others are covered by more specific causes.
-const TOLD_ELSEWHERE: [&str; 9] = [
+const TOLD_ELSEWHERE: [&str; 10] = [
+    "sending metric family",
     "DaprBuiltIn",
     "lost leadership",
     "DROP status",
@@ -57,7 +58,11 @@ fn counted(target @ &Target { sidecar, symptom, .. }: &Target<'_, '_>) -> Option
         streak.0.clear();
     }
     let (reason, what) = title(target);
-    let subject = if peer.kind == Kind::Consume { format!("the delivery from {what}") } else { what.clone() };
+    let subject = match peer.kind {
+        Kind::Consume => format!("the delivery from {what}"),
+        Kind::Call if reason == "CallsFail" => format!("calling {what}"),
+        _ => what.clone(),
+    };
     let verb = match symptom.extent {
         Extent::Ever | Extent::Past if streak.0.is_empty() => format!("{subject} has failed earlier"),
         _ if symptom.counts.errors == 0.0 => format!("{subject} refuses requests"),
@@ -87,12 +92,11 @@ fn counted(target @ &Target { sidecar, symptom, .. }: &Target<'_, '_>) -> Option
 /// Returns the reason code for the failing requests, and a phrase for what fails, such as "the Component store".
 fn title(target @ Target { app, symptom, .. }: &Target<'_, '_>) -> (&'static str, String) {
     let (name, component) = (&symptom.peer.name, target.component().map(|component| &component.name));
+    let topic = symptom.peer.topic.as_deref().unwrap_or_default();
     match symptom.peer.kind {
         _ if target.lacks_token() => ("RequestsFail", format!("the access of {} to its sidecar", app.id)),
         Kind::Serve => ("CallsFail", format!("the app {}", app.id)),
-        Kind::Consume => {
-            ("MessagesRefused", format!("the topic {}", symptom.peer.topic.as_deref().unwrap_or_default()))
-        }
+        Kind::Consume => ("MessagesRefused", format!("the topic {topic}")),
         Kind::InputBinding => ("HandlerFails", format!("the handler of the binding {name}")),
         Kind::Job => ("HandlerFails", format!("the handler of the jobs of {}", app.id)),
         Kind::Activity => ("HandlerFails", format!("the activity {name}")),
@@ -112,9 +116,7 @@ fn title(target @ Target { app, symptom, .. }: &Target<'_, '_>) -> (&'static str
 
 /// The phrase "X has failed for at least 2m", or just "X fails" if the log shows less than `REPEATS` of it.
 fn fails(what: &str, streak: &Streak<'_>) -> String {
-    let lasted =
-        streak.since().and_then(|since| Some(streak.0[0].time?.duration_since(since))).filter(|it| *it >= REPEATS);
-    lasted.map_or_else(|| format!("{what} fails"), |time| format!("{what} has failed for at least {}", span(time)))
+    streak.lasted().map_or_else(|| format!("{what} fails"), |lasted| format!("{what} has failed{lasted}"))
 }
 
 /// The fix to suggest when no definite cause was found, so that only the counters and the log lines are known. It sends
@@ -204,10 +206,11 @@ fn repeated(app: &Subject<'_>, sidecar: Running<'_>, told: &[Target<'_, '_>]) ->
     }
     let streaks = kinds.into_values().map(|lines| Streak::of(lines, app.evidence.now, PAUSE));
     let streak = streaks.filter(|streak| streak.repeats_for(REPEATS)).max_by_key(|streak| streak.0.len())?;
-    let lasted = span(app.evidence.now.duration_since(streak.since()?));
-    let message = format!("the sidecar has logged for at least {lasted}: {}", streak.words()?);
+    let (now, last, lasted) = (app.evidence.now, streak.0[0].time?, streak.lasted().unwrap_or_default());
+    let message = format!("the sidecar has logged{lasted}, and last {}: {}", when(last, now), streak.words()?);
     let cause = Cause::note("ErrorRepeats", message, format!("`{}` tells more", app.logs(sidecar.pod, SIDECAR)));
     let doubt = (sidecar.reading().is_none() && streak.repeats_for(GRACE))
         .then(|| format!("whether any request of {} succeeds: it logs errors, and has no metrics", app.id));
-    Some(Cause { failing: Some(format!("the sidecar of {}", app.id)), doubt, ..cause.since(streak.since()) })
+    let (failing, has_stopped) = (Some(format!("the sidecar of {}", app.id)), app.has_lasted(Some(last), PAUSE / 2));
+    Some(Cause { failing, doubt, has_stopped, ..cause.since(streak.since()) })
 }

@@ -72,15 +72,12 @@ pub fn advice(pod: &Pod) -> String {
     )
 }
 
-fn may_be_beside_control_plane(pod: &Pod) -> bool {
-    let home = pod.container.as_ref().and_then(|daprd| daprd.control_plane_namespace.as_deref());
-    home.is_none_or(|home| home.is_empty() || home == pod.namespace)
-}
-
 /// Whether `name` can be that of a Secret which is not the control plane's. Helm's Secret of a release has its values,
 /// which may include the CA.
 fn may_be_granted(pod: &Pod, name: &str) -> bool {
-    let is_of_dapr = may_be_beside_control_plane(pod) && (name.starts_with("dapr-") || name.starts_with("sh.helm."));
+    let home = pod.container.as_ref().and_then(|daprd| daprd.control_plane_namespace.as_deref());
+    let may_be_home = home.is_none_or(|home| home.is_empty() || home == pod.namespace);
+    let is_of_dapr = may_be_home && (name.starts_with("dapr-") || name.starts_with("sh.helm."));
     is_subdomain(name) && name != CA && !is_of_dapr
 }
 

@@ -5,6 +5,7 @@ use jiff::{SignedDuration, Timestamp};
 
 use crate::core::facts::log::Line;
 use crate::core::output::mask::quote;
+use crate::core::output::words::span;
 use crate::core::traffic::{Counts, Kind, Peer, Reading};
 
 /// The min number of failures that is not dismissed as chance.
@@ -117,8 +118,7 @@ impl<'a> Symptom<'a> {
             _ if self.seconds > 0.0 => format!("no request in the last {:.0}s, ", self.seconds),
             _ => String::new(),
         };
-        let status = self.counts.status().map(|status| format!(", with {status}")).unwrap_or_default();
-        format!("{recent}{} since the sidecar started{status}", share(self.total))
+        format!("{recent}{} since the sidecar started{}", share(self.total), self.counts.with_statuses())
     }
 }
 
@@ -144,14 +144,20 @@ impl<'a> Streak<'a> {
         Self::of(lines.filter(|line| last == Some(line.wording())), now, pause)
     }
 
-    /// When the error of the newest line began. Earlier lines may have had another cause.
     pub fn since(&self) -> Option<Timestamp> {
-        self.0.iter().take_while(|line| line.root_cause() == self.0[0].root_cause()).last()?.time
+        self.0.last()?.time
+    }
+
+    /// The phrase " for at least 2m" if the newest line's error has lasted. Earlier lines may have had another cause.
+    pub fn lasted(&self) -> Option<String> {
+        let first = self.0.iter().take_while(|line| line.plain_words().eq(self.0[0].plain_words())).last()?;
+        let time = self.0[0].time?.duration_since(first.time?);
+        (time >= REPEATS).then(|| format!(" for at least {}", span(time)))
     }
 
     /// Whether the streak has at least `FAILURES` lines, and spans at least `time`.
     pub fn repeats_for(&self, time: SignedDuration) -> bool {
-        let length = || Some(self.0.first()?.time?.duration_since(self.0.last()?.time?));
+        let length = || Some(self.0.first()?.time?.duration_since(self.since()?));
         self.0.len() >= FAILURES.into() && length() >= Some(time)
     }
 

@@ -8,8 +8,6 @@ use crate::core::output::view::{Block, Cell, Tone};
 use crate::core::output::words::{count, some, span};
 
 impl Health {
-    const ALL: [Self; 6] = [Self::Down, Self::Degraded, Self::Starting, Self::Unknown, Self::Healthy, Self::Idle];
-
     pub fn cell(self) -> Cell {
         let (word, tone) = match self {
             Self::Down => ("down", Tone::Bad),
@@ -99,9 +97,8 @@ fn failures_view<'a>(failures: impl Iterator<Item = &'a Failure>) -> Vec<Block> 
 impl Apps {
     /// The number of apps in each state of health, as in "1 down, 20 healthy".
     pub fn summary(&self) -> String {
-        let counted = Health::ALL.map(|health| (self.apps.iter().filter(|app| app.health == health).count(), health));
-        let parts = counted.iter().filter(|(number, _)| *number > 0);
-        let parts: Vec<_> = parts.map(|(number, health)| format!("{number} {}", health.cell().text)).collect();
+        let groups = self.apps.chunk_by(|one, next| one.health == next.health);
+        let parts: Vec<_> = groups.map(|group| format!("{} {}", group.len(), group[0].health.cell().text)).collect();
         if parts.is_empty() { "no app is found".into() } else { parts.join(", ") }
     }
 

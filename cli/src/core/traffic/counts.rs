@@ -152,6 +152,12 @@ impl Counts {
         counted.max_by(|a, b| a.1.total_cmp(b.1)).map(|(status, _)| status.as_str())
     }
 
+    /// All statuses of the failures for a message, as in ", with 403 and 500".
+    pub fn with_statuses(&self) -> String {
+        let all = self.statuses.iter().filter(|(_, count)| **count > 0.0).map(|(status, _)| status.clone());
+        all.reduce(|all, next| format!("{all} and {next}")).map(|all| format!(", with {all}")).unwrap_or_default()
+    }
+
     /// Adds the counts of `other`, multiplied by `factor`. Use -1 to subtract, or the reciprocal of a time to get
     /// rates.
     pub fn add(&mut self, other: &Self, factor: f64) {

@@ -349,7 +349,13 @@ impl<'a> Case<'a> {
         } else {
             format!(", or for an event {}", timer.name) + &self.near_miss(timer)
         };
-        Some(waiting("Timer", format!("it waits for a timer that is due {}{or}", when(timer.due?, self.now)), None))
+        let doubt =
+            if self.hosts.all_read_at.is_none() { "; whether the scheduler has that timer is not known" } else { "" };
+        Some(waiting(
+            "Timer",
+            format!("it waits for a timer that is due {}{or}{doubt}", when(timer.due?, self.now)),
+            None,
+        ))
     }
 
     /// Explains the wait from the scheduler's reminders. This is the fallback if the history was not read, or has no

@@ -195,7 +195,7 @@ fn an_activity_that_has_failed_three_times_is_stuck_unless_the_workflow_has_gone
     let words =
         Case { pace: 5, ..Case::of([failures(3), vec![named_timer("new-card", 86_400)]].concat()) }.is("Timer", false);
     assert!(
-        words.contains("event new-card; before that, the activity charge has failed 3") && !words.contains("terminate"),
+        words.contains("event new-card; whether the scheduler has that timer is not known; before that, the activity charge has failed 3") && !words.contains("terminate"),
         "{words}"
     );
     let done = What::ActivityCompleted(Completed { of: 6, output: Some("private".into()) });

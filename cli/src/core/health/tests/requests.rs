@@ -196,7 +196,7 @@ fn nothing_is_called_missing_from_a_list_that_was_not_read() {
 fn requests_that_reach_nobody_are_explained_by_what_the_cluster_has() {
     for (path, status, reason, why) in [
         ("/v1.0/state/stor", 400, "ComponentFails", "let the app name store"),
-        ("/v1.0-alpha1/publish/bulk/far/paid", 404, "ComponentFails", "it is in the namespace other"),
+        ("/v1.0-alpha1/publish/bulk/far/paid", 404, "ComponentFails", "none of that name, unlike other"),
         ("/v1.0/invoke/far/method/a", 500, "CallsFail", "call it as far.other"),
     ] {
         let shop = store().with(|shop| _ = shop.evidence.surroundings.homes.insert("far".into(), vec!["other".into()]));
@@ -256,7 +256,7 @@ fn a_log_alone_is_a_fault_only_if_a_subscriber_has_lost_its_broker() {
         .is(Health::Degraded, "ComponentFails");
     let words =
         Shop::new().counts(2, &[], &[]).repeats(600, "export ID has failed").is(Health::Healthy, "(ErrorRepeats)");
-    assert!(words.contains("for at least 10m: export 0 has failed"), "{words}");
+    assert!(words.contains("for at least 10m, and last 0s ago: export 0 has failed"), "{words}");
     Shop::new().repeats(600, "error: lost leadership").is(Health::Healthy, "");
 }
 
@@ -353,4 +353,19 @@ fn a_sidecar_that_expects_another_control_plane_is_cut_off_and_the_network_is_no
     );
     let lost = Shop::new().job(None, 0).repeats(90, "Failed to connect to scheduler host: timeout");
     assert_eq!(lost.judged().apps[0].health, Health::Degraded);
+}
+
+#[test]
+fn an_app_that_has_had_jobs_is_degraded_while_no_scheduler_is_ready() {
+    let without = |series| store().counts(2, &[], &[series]).with(|shop| shop.evidence.stopped.push(Role::Scheduler));
+    without("dapr_component_job_success_count{}").is(Health::Degraded, "JobsWait");
+    without(WORKS).is(Health::Healthy, "");
+}
+
+#[test]
+fn the_duration_of_a_logged_error_ends_with_its_last_line() {
+    let shop = Shop::new().counts(2, &[], &[]).repeats(30, "export ID has failed");
+    let apps = shop.with(|shop| shop.evidence.now += SignedDuration::from_secs(50)).judged();
+    let cause = &apps.apps[0].causes[0];
+    assert!(cause.has_stopped && cause.message.contains("for at least 30s, and last 50s ago"), "{cause:?}");
 }
