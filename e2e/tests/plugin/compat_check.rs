@@ -159,7 +159,7 @@ async fn the_issuer_expires(trial: &Trial) -> Result<()> {
     let mend = async || {
         let refusal = messages(trial, &["restore", &backup], 2).await;
         messages(trial, &["restore", &backup, "--replace-ca"], 0).await?;
-        ensure!(refusal?.contains("has another CA") && std::fs::read_dir(&backup)?.count() == 4);
+        ensure!(refusal?.contains("has another CA") && std::fs::read_dir(&backup)?.count() == 5);
         Ok(())
     };
     fault(trial, ["issuer", "failed", "on 2020-01-02"], cause, mend).await
