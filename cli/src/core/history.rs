@@ -133,11 +133,15 @@ impl History {
             let Some(former) = former else { break };
             let Some(was) = former.apps.get(&app.namespace, &app.app_id) else { continue };
             let seen = former.unconfirmed.get(&app.path()).copied().unwrap_or(former.traffic.time);
+            // Sidecars that answer may show that the fault is over, whatever else could not be read.
+            let is_silent = app.not_known.iter().any(|gap| gap.starts_with("the sidecar's"));
             let is_late = app.not_known.iter().any(|gap| gap.ends_with(&Late.to_string()));
-            let knows_less = app.health == Health::Unknown && (is_late || app.not_known.len() > was.not_known.len());
+            let knows_less =
+                app.health == Health::Unknown && is_silent && (is_late || app.not_known.len() > was.not_known.len());
             if knows_less && was.health.is_broken() && now.duration_since(seen) < REMEMBERED {
                 unconfirmed.insert(app.path(), seen);
-                app.clone_from(was);
+                // The fault may have ended since, so its duration is not known.
+                *app = AppHealth { since: None, ..was.clone() };
                 for cause in app.causes.iter_mut().filter(|_| seen == former.traffic.time) {
                     cause.message = format!("last seen at {}: {}", seen.strftime("%H:%M:%S"), cause.message);
                 }
@@ -192,7 +196,7 @@ mod tests {
             (30, Some((30, 0)), "healthy", ""),
             (100, Some((30, 70)), "degraded for 70s", "12:00:30 (70s)"),
             (110, Some((30, 70)), "degraded for 80s", "12:00:30 (80s)"),
-            (140, None, "degraded for 110s", "12:00:30 (110s)"),
+            (140, None, "degraded", "12:00:30 (110s)"),
             (170, Some((90, 70)), "healthy", "12:00:30, until 12:01:40"),
             (180, None, "not known", "12:00:30, until 12:01:40"),
             (1010, Some((99, 70)), "healthy", ""),

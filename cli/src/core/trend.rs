@@ -79,7 +79,8 @@ impl Trend {
         match (&mut self.errors, point.errors.map(|part| part > 0.0)) {
             (Some(run), Some(true)) if !run.has_ended => run.last = point.to,
             (run, Some(true)) => {
-                let (began, last) = (point.from, point.to);
+                // If some requests have succeeded, the errors may have begun at any time until the point's end.
+                let (began, last) = (if point.errors < Some(1.0) { point.to } else { point.from }, point.to);
                 *run = Some(Errors { began, may_be_older, last, has_ended: false });
             }
             (Some(run), Some(false)) => run.has_ended = true,

@@ -51,7 +51,11 @@ fn every_command_ends_if_the_api_server_hangs() {
     for command in ["check", "check --pre", "analyze", "apps", "describe app cart", "sidecars", "actors", "jobs", "ui"]
     {
         let ended = run(&mut server.dapr(&format!("{command} --timeout 50ms")));
-        assert_ends(ended, 2, &["cannot use the API server at http://127.0.0.1:", "no answer within the --timeout"]);
+        assert_ends(
+            ended,
+            2,
+            &["cannot use the API server at http://127.0.0.1:", "no answer within its share of the --timeout"],
+        );
     }
 }
 

@@ -122,6 +122,8 @@ pub enum Obstacle {
     /// No container has exited or is waiting, but the pod is not ready. Holds the name of the first unready container,
     /// if there is one.
     NotReady(Option<String>),
+    /// All containers are ready, but a readiness gate is not. The text is the message of the pod's condition.
+    Gated(String),
 }
 
 impl Pod {
@@ -360,6 +362,11 @@ impl Obstacle {
         if let Some(scheduled) = condition(status, "PodScheduled").filter(|scheduled| scheduled.status == "False") {
             return Self::NoNode(quote(scheduled.message.as_deref().unwrap_or_default()));
         }
+        if let Some(ready) =
+            condition(status, "Ready").filter(|it| it.reason.as_deref() == Some("ReadinessGatesNotReady"))
+        {
+            return Self::Gated(quote(ready.message.as_deref().unwrap_or_default()));
+        }
         let all = status.init_container_statuses.iter().chain(&status.container_statuses).flatten();
         let unready: Vec<_> = all.filter(|container| !container.ready).collect();
         let stopped =
@@ -378,6 +385,11 @@ impl Obstacle {
             }
             (stopped, first) => stopped.unwrap_or(Self::NotReady(first)),
         }
+    }
+
+    /// Whether a warning Event with this reason may tell more. Those of steps that the pod has passed do not.
+    pub fn may_be_told_by(&self, reason: &str) -> bool {
+        reason != "FailedScheduling" && !matches!(self, Self::Gated(_))
     }
 
     fn of_container(status: &ContainerStatus) -> Option<Self> {
@@ -411,6 +423,7 @@ impl fmt::Display for Obstacle {
             }
             Self::Waits { container, reason, message: None } => write!(out, "{container} waits, {reason}"),
             Self::NotReady(Some(container)) => write!(out, "{container} runs, but is not ready"),
+            Self::Gated(message) => write!(out, "a readiness gate holds the pod back: {message}"),
             Self::NotReady(None) => out.write_str("not ready"),
         }
     }
@@ -446,6 +459,14 @@ mod tests {
             "containerStatuses": [{"name": "app", "ready": false, "state": {"waiting": {"reason": "PodInitializing"}}}],
         });
         assert!(Obstacle::of(&sample::typed(&status)).to_string().ends_with("the init container schema still runs"));
+    }
+
+    #[test]
+    fn a_readiness_gate_is_named_and_no_earlier_probe_is_blamed() {
+        let ready =
+            json!({"type": "Ready", "status": "False", "reason": "ReadinessGatesNotReady", "message": "lb-ready"});
+        let obstacle = Obstacle::of(&sample::typed(&json!({"conditions": [ready]})));
+        assert!(obstacle.to_string().ends_with("lb-ready") && !obstacle.may_be_told_by("Unhealthy"));
     }
 
     #[test]

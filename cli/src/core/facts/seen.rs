@@ -12,8 +12,8 @@ pub enum Unseen {
     Forbidden(String),
     #[error("it does not exist")]
     Absent,
-    /// The deadline passed before an answer came.
-    #[error("no answer within the --timeout")]
+    /// The deadline passed before an answer came. Most requests get only a part of the command's time.
+    #[error("no answer within its share of the --timeout")]
     Late,
     #[error("{0}")]
     Failed(String),

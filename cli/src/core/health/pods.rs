@@ -88,7 +88,7 @@ fn of_pod<'a>(app: &Subject<'a>, pod: &'a Pod) -> Option<Cause> {
     // A waiting pod without a warning Event is just pulling images or running init containers, and gets more time.
     let prepares = matches!(obstacle, Obstacle::Waits { .. })
         && app.sidecar(pod).is_none_or(|sidecar| sidecar.daprd.is_ready)
-        && app.event(&pod.name, |event| event.reason != "FailedScheduling").is_none();
+        && app.event(&pod.name, |event| obstacle.may_be_told_by(&event.reason)).is_none();
     let time = if prepares { ROLLOUT } else { GRACE }.saturating_add(pod.start_time);
     let is_stuck = app.ready() == 0 && app.has_lasted(pod.since, time);
     // The pods of a Job may legitimately queue for a node, so for them `NoNode` and `PodNotReady` are only notes.
@@ -126,7 +126,7 @@ fn of_pod<'a>(app: &Subject<'a>, pod: &'a Pod) -> Option<Cause> {
             Some(cannot_run(obstacle, container == SIDECAR, &describe))
         }
         _ => waiting_sidecar().or_else(|| {
-            let event = app.event(&pod.name, |event| event.reason != "FailedScheduling");
+            let event = app.event(&pod.name, |event| obstacle.may_be_told_by(&event.reason));
             let told = event.map(|event| format!(": {}", quote(&event.message))).unwrap_or_default();
             Some(Cause::fault("PodNotReady", format!("{obstacle}{told}"), describe).only_if(is_missed))
         }),

@@ -207,7 +207,7 @@ fn repeated(app: &Subject<'_>, sidecar: Running<'_>, told: &[Target<'_, '_>]) ->
     let streaks = kinds.into_values().map(|lines| Streak::of(lines, app.evidence.now, PAUSE));
     let streak = streaks.filter(|streak| streak.repeats_for(REPEATS)).max_by_key(|streak| streak.0.len())?;
     let (now, last, lasted) = (app.evidence.now, streak.0[0].time?, streak.lasted().unwrap_or_default());
-    let message = format!("the sidecar has logged{lasted}, and last {}: {}", when(last, now), streak.words()?);
+    let message = format!("the sidecar has logged{lasted}, and last {}: {}", when(last.min(now), now), streak.words()?);
     let cause = Cause::note("ErrorRepeats", message, format!("`{}` tells more", app.logs(sidecar.pod, SIDECAR)));
     let doubt = (sidecar.reading().is_none() && streak.repeats_for(GRACE))
         .then(|| format!("whether any request of {} succeeds: it logs errors, and has no metrics", app.id));
