@@ -20,6 +20,7 @@ use crate::json::{scalar, text};
 use crate::kind::Kind;
 use crate::nearest::neighbours;
 use crate::object::Object;
+use crate::placeholder::is_placeholder;
 use crate::report::{APP, Absent};
 use crate::secret_references::needed_store;
 use crate::sidecar::annotations::{APP_PORT, COMPONENTS, CONFIG};
@@ -182,7 +183,7 @@ impl<'a> Namespace<'a> {
                 let scopes: BTreeSet<&str> = object.scopes().iter().map(text).collect();
                 let is_fixed = |key: &&str| {
                     let value = text(&setting(object, key)["value"]);
-                    !value.is_empty() && !has_placeholder(value)
+                    !value.is_empty() && !has_placeholder(value) && !is_placeholder(value)
                 };
                 let component = Component {
                     object,

@@ -44,3 +44,19 @@ fn placeholders_that_do_what_they_say_are_not_reported() {
         assert_eq!(found("pubsub.kafka", key, value, kind), "", "{key} {value}");
     }
 }
+
+#[test]
+fn only_a_constant_makes_apps_share_a_consumer_group() {
+    for (value, is_shared) in [("shop", true), ("{appId}", true), ("{appID}", false), ("${GROUP}", false)] {
+        let subscription = json!({
+            "apiVersion": "dapr.io/v2alpha1", "kind": "Subscription", "metadata": {"name": "orders"},
+            "spec": {"pubsubname": "events", "topic": "orders", "routes": {"default": "/"}}, "scopes": ["a", "b"],
+        });
+        let mut pubsub = component("pubsub.redis", &json!({"consumerID": value}));
+        pubsub["metadata"] = json!({"name": "events"});
+        let mut inventory = Inventory::default();
+        inventory.add(object(pubsub));
+        inventory.add(object(subscription));
+        assert_eq!(rules::analyze(&inventory).iter().any(|it| it.rule.code == "DAPR1023"), is_shared, "{value}");
+    }
+}
