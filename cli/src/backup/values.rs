@@ -12,6 +12,7 @@ use super::files::write;
 use crate::cluster::Cluster;
 use crate::control_plane;
 use crate::core::backup::VALUES;
+use crate::core::facts::identity::Identity;
 use crate::core::facts::object::annotation;
 use crate::core::facts::role::Role;
 use crate::core::output::words::{printable, some, word};
@@ -29,17 +30,22 @@ async fn given(cluster: &Cluster) -> Result<Value> {
     given.into_iter().next().context("no Secret has a Helm release of the control plane")
 }
 
+async fn trust_domain(cluster: &Cluster) -> Result<String> {
+    let sentries = control_plane::pods(cluster, Role::Sentry).await.context("sentry's pods")?;
+    Identity::of(sentries.first(), Vec::new()).trust_domain.context("no pod of sentry names one")
+}
+
 /// Writes what can be read of the values into `folder`, and warns of the rest.
 pub async fn save(cluster: &Cluster, folder: &Path) -> Result<()> {
-    let (given, identity) = tokio::join!(given(cluster), control_plane::identity(cluster));
+    let (given, trust_domain) = tokio::join!(given(cluster), trust_domain(cluster));
     let unread = [
         given.as_ref().err().map(|error| format!("the Helm values, which could not be read: {error:#}")),
-        identity.trust_domain.is_none().then(|| "the trust domain, because no pod of sentry was found".into()),
+        trust_domain.as_ref().err().map(|error| format!("the trust domain, which could not be read: {error:#}")),
     ];
     let unread = unread.iter().flatten().map(|what| printable(what));
     let comments =
         unread.inspect(|what| eprintln!("note: the backup lacks {what}")).map(|it| [LEFT_OUT, &it, "\n"].concat());
-    let values = saved_values::file(&given.unwrap_or_default(), identity.trust_domain.as_deref());
+    let values = saved_values::file(&given.unwrap_or_default(), trust_domain.ok().as_deref());
     write(&folder.join(VALUES), &comments.chain([values]).collect::<String>())
 }
 

@@ -38,6 +38,9 @@ fn no_leader(service: &Service) -> Verdict {
     let damaged = service.named(|state| state.damage.is_some());
     let is_unavailable = |state: &Raft| state.health.as_deref() == Some("unavailable");
     let hindered = service.named(|state| state.abstains || state.damage.is_some() || is_unavailable(state)).len();
+    if members == 0 {
+        return Verdict::failed(format!("it is scaled to 0, so {effect}"), "scale it to its former size", LOST);
+    }
     let (fix, link) = if running.saturating_sub(hindered) > members / 2 {
         (
             format!("let the replicas reach each other on port {port}; their logs say if most have lost their volumes"),

@@ -24,7 +24,7 @@ pub struct Log {
 pub struct Line {
     pub time: Option<Timestamp>,
     level: String,
-    /// Whether the message has a word of `FAILURE`.
+    /// Whether the message has a word of `FAILURE`. At the level `info`, no word counts.
     mentions_failure: bool,
     /// The name of the Component that wrote the line, from the field `component`.
     pub component: Option<String>,
@@ -82,7 +82,8 @@ impl Line {
         let parts: Vec<String> = ["msg", "error"].into_iter().filter_map(field).collect();
         let message = if parts.is_empty() { line.to_owned() } else { parts.join(": ") };
         let component = field("component").and_then(|title| title.split(' ').next().map(String::from));
-        let (level, mentions_failure) = (field("level").unwrap_or_default(), has_phrase(&message, &FAILURE));
+        let level = field("level").unwrap_or_default();
+        let mentions_failure = level != "info" && has_phrase(&message, &FAILURE);
         Self { time, level, mentions_failure, component, message }
     }
 

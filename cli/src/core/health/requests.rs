@@ -157,7 +157,7 @@ fn advice(&Target { app, sidecar, symptom, .. }: &Target<'_, '_>, streak: &Strea
             "the error is in the answer that the caller gets; let the caller log it"
         }
         (kind, _) if streak.0.is_empty() && !kind.is_inbound() => {
-            &format!("the app gets the error as its answer; with dapr.io/log-level: debug, `{logs}` has it too")
+            "the app gets the error as its answer; the sidecar logs most errors only at the level debug"
         }
         _ => &format!("`{logs}` tells more"),
     };

@@ -28,7 +28,7 @@ pub enum State {
     Normal,
     /// No request succeeds, but that has not lasted.
     Brief,
-    /// Other requests succeed.
+    /// Some requests to the target fail, and others succeed.
     Partial,
     /// Neither the counters nor the log show a failure now.
     Stopped,
