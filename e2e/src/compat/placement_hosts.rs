@@ -140,7 +140,6 @@ impl Report {
             host: self.address.clone(),
             begin: activation.from * 1_000,
             end: activation.until.map_or(i64::MAX, |until| until * 1_000),
-            ended: activation.until.is_some(),
             cut: None,
         })
     }

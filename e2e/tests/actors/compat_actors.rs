@@ -1,10 +1,10 @@
 //! Actors with unmodified sidecars of three releases, while their hosts are scaled and replicas of placement are killed
 //! and restarted. No actor may have two owners.
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
+use bench::actors::play_all;
 use bench::actors::scenarios::{Outcome, Scenario};
-use bench::actors::stage::Load;
-use bench::actors::{Measurement, RELEASES, measure};
+use bench::actors::stage::RATE;
 use cluster::Cluster;
 use e2e::traffic::bounds::Fault;
 use e2e::traffic::timeline::{ACTOR, Call, Event, Tally, Timeline};
@@ -17,10 +17,12 @@ e2e::tests! {
 }
 
 async fn no_actor_has_two_owners_while_hosts_are_scaled_and_placement_is_disturbed() -> Result<()> {
-    let measured = measure(&Cluster::current()?, &RELEASES, Load::TEST).await?;
-    measured.iter().try_for_each(Measurement::check)?;
-    let timelines = measured.iter().flat_map(|one| one.outcomes.iter().map(|it| timeline(one.sidecar, it)));
-    let broken: Vec<_> = timelines.filter_map(|timeline| Some(timeline.judge().err()?.to_string())).collect();
+    let mut broken = Vec::new();
+    for (sidecar, outcome) in play_all(&Cluster::current()?).await? {
+        let checked = outcome.ensure_meaningful().and_then(|()| outcome.ensure_one_owner());
+        checked.with_context(|| format!("{} with daprd {sidecar}", outcome.scenario.name()))?;
+        broken.extend(timeline(sidecar, &outcome).judge().err().map(|error| error.to_string()));
+    }
     anyhow::ensure!(broken.is_empty(), "{}", broken.join("\n"));
     Ok(())
 }
@@ -40,5 +42,5 @@ fn timeline(sidecar: &str, outcome: &Outcome) -> Timeline {
     let (began, ended) = (ms(outcome.window.begin), ms(outcome.window.end));
     let what = format!("{} with daprd {sidecar}", outcome.scenario.name());
     let events = vec![Event { fault, what, from: began, until: ended }];
-    Timeline { began, ended, rate: Load::TEST.rate, events, calls: [(ACTOR.into(), tally)].into(), series: Vec::new() }
+    Timeline { began, ended, rate: RATE, events, calls: [(ACTOR.into(), tally)].into(), series: Vec::new() }
 }

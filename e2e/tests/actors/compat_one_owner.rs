@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use bench::actors::stage::{HOSTS, Load, Stage};
+use bench::actors::stage::{HOSTS, Stage};
 use bench::actors::turns::overlaps;
 use cluster::control_plane::NAMESPACE;
 use cluster::nodes::{CONTROL_PLANE, WORKERS};
@@ -205,7 +205,7 @@ async fn one_owner() -> Result<()> {
         let nodes = trial.cluster.nodes()?;
         trial.cluster.kubectl(&[&["cordon"], &WORKERS[..]].concat())?;
         let newer = PlacementHosts::start(trial, 3).await?;
-        let mut stage = Stage::of_hosts(&trial.cluster, &trial.access, (&V1_18, Load::TEST), REAL_HOSTS).await?;
+        let mut stage = Stage::of_hosts(&trial.cluster, &trial.access, &V1_18, REAL_HOSTS).await?;
 
         let victim = prepare(trial, &mut stage).await?;
         while_suspended(&stage, &victim, hosts_reconnect(trial, &stage, &victim)).await?;
@@ -246,7 +246,7 @@ async fn one_owner() -> Result<()> {
 async fn a_sidecar_that_hangs_at_the_end_of_its_lease_is_evicted() -> Result<()> {
     with_namespace("hanging-sidecar", async |trial| {
         trial.cluster.kubectl(&[&["cordon"], &WORKERS[..]].concat())?;
-        let mut stage = Stage::of_hosts(&trial.cluster, &trial.access, (&V1_18_3, Load::TEST), REAL_HOSTS).await?;
+        let mut stage = Stage::of_hosts(&trial.cluster, &trial.access, &V1_18_3, REAL_HOSTS).await?;
         let victim = prepare(trial, &mut stage).await?;
         while_suspended(&stage, &victim, async {
             let left = hosts_are_stranded(trial, &stage, &victim).await?;
@@ -264,7 +264,7 @@ async fn a_sidecar_that_hangs_at_the_end_of_its_lease_is_evicted() -> Result<()>
 async fn a_sidecar_without_a_lease_is_evicted_after_its_actors_have_moved() -> Result<()> {
     with_namespace("unleased-sidecar", async |trial| {
         trial.cluster.kubectl(&[&["cordon"], &WORKERS[..]].concat())?;
-        let mut stage = Stage::of_hosts(&trial.cluster, &trial.access, (&V1_17, Load::TEST), REAL_HOSTS).await?;
+        let mut stage = Stage::of_hosts(&trial.cluster, &trial.access, &V1_17, REAL_HOSTS).await?;
         let victim = prepare(trial, &mut stage).await?;
         let began = Instant::now();
         while_suspended(&stage, &victim, hosts_are_evicted(trial, &stage, &victim)).await?;

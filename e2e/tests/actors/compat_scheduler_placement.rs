@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use bench::actors::stage::{Load, SHORT_ACTORS, Stage};
+use bench::actors::stage::{SHORT_ACTORS, Stage};
 use bench::actors::turns::overlaps;
 use cluster::access::{Access, Port};
 use cluster::control_plane::{METRICS_PORT, NAMESPACE};
@@ -170,7 +170,7 @@ async fn survives(early: &Trial, late: &Trial, stage: &Stage) -> Result<()> {
 
 async fn actors_keep_a_single_owner_while_the_scheduler_places_them_and_its_replicas_are_killed() -> Result<()> {
     let test = async |early: &Trial, late: &Trial| {
-        let stage = Stage::set(&late.cluster, &late.access, &V1_18, Load::TEST).await?;
+        let stage = Stage::set(&late.cluster, &late.access, &V1_18).await?;
         Box::pin(survives(early, late, &stage)).await
     };
     let both = async |early: &Trial| with_namespace("placed-by-scheduler", async |late| test(early, late).await).await;

@@ -16,7 +16,7 @@ use rustix::process::Signal;
 use time::OffsetDateTime;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::calls::{self, Call, Second, Summary, Window};
+use super::calls::{Call, Window};
 use super::stage::Stage;
 use super::turns::{self, Overlap, Turn};
 
@@ -90,31 +90,11 @@ pub struct Outcome {
     /// Turns that began while another host ran the same actor, even if only the code of a cancelled turn still ran
     /// there.
     pub overlaps: Vec<Overlap>,
-    /// Steps with their times in nanoseconds.
-    pub events: Vec<(i64, String)>,
 }
 
 impl Outcome {
-    pub fn summary(&self) -> Summary {
-        calls::summary(self.window, &self.calls, &self.overlaps)
-    }
-
-    pub fn seconds(&self) -> Vec<Second> {
-        calls::seconds(self.window, &self.calls, &self.overlaps)
-    }
-
-    /// Number of turns that began while the code of a cancelled turn still ran on another host.
-    pub fn beside_cut_off(&self) -> usize {
-        self.overlaps.iter().filter(|overlap| !overlap.has_two_owners()).count()
-    }
-
-    /// Number of turns without a recorded end, because their host ended first.
-    pub fn unended(&self) -> usize {
-        self.turns.iter().filter(|turn| !turn.ended).count()
-    }
-
     /// Fails if the journal lacks a turn that answered a call.
-    pub(super) fn ensure_complete(&self) -> Result<()> {
+    fn ensure_complete(&self) -> Result<()> {
         let known: std::collections::BTreeSet<&str> = self.turns.iter().map(|turn| turn.id.as_str()).collect();
         let lost = self.calls.iter().find(|call| call.ok() && !known.contains(call.turn.as_str()));
         ensure!(lost.is_none(), "the journal lacks a turn that answered a call: {lost:?}");
@@ -124,8 +104,11 @@ impl Outcome {
 
     /// Fails if calls are not answered again at the end, or if too few hosts ran turns.
     pub fn ensure_meaningful(&self) -> Result<()> {
-        let last = self.seconds().into_iter().rev().take(5);
-        ensure!(last.map(|second| second.ok).sum::<u64>() > 0, "no call of the last 5 s was answered");
+        let last = self.window.end - 5_000_000_000..self.window.end;
+        ensure!(
+            self.calls.iter().any(|it| it.ok() && last.contains(&it.begin)),
+            "no call of the last 5 s was answered"
+        );
         let hosts: std::collections::BTreeSet<&str> = self.turns.iter().map(|turn| turn.host.as_str()).collect();
         // With 40 actors one of ten hosts may have none, but never half of them.
         let least = if self.scenario == Scenario::Scale { MANY_HOSTS / 2 + 1 } else { 2 };
@@ -153,15 +136,14 @@ impl Outcome {
 pub async fn play(access: &Access, stages: &[Stage], scenario: Scenario) -> Result<Vec<Outcome>> {
     scale_all(stages, scenario.hosts_before()).await?;
     leader(access).await?;
-    let mut events = Events::default();
     let begin = now();
     try_join_all(stages.iter().map(Stage::start_calls)).await?;
     sleep(CALM).await;
     let disturbed = match scenario {
-        Scenario::Scale => scale(stages, &mut events).await,
-        Scenario::LeaderKilled => kill_leader(&stages[0], &mut events).await,
-        Scenario::ReplicasRestarted => restart_replicas(access, &mut events).await,
-        Scenario::SidecarStopped => stop_sidecars(stages, &mut events).await,
+        Scenario::Scale => scale(stages).await,
+        Scenario::LeaderKilled => kill_leader(&stages[0]).await,
+        Scenario::ReplicasRestarted => restart_replicas(access).await,
+        Scenario::SidecarStopped => stop_sidecars(stages).await,
     };
     let window = Window { begin, end: now() };
     let calls = try_join_all(stages.iter().map(Stage::stop_calls)).await?;
@@ -170,7 +152,7 @@ pub async fn play(access: &Access, stages: &[Stage], scenario: Scenario) -> Resu
     for (stage, calls) in stages.iter().zip(calls) {
         let turns: Vec<Turn> = stage.turns().await?.into_iter().filter(|turn| turn.begin >= begin).collect();
         let overlaps = turns::overlaps(&turns);
-        let outcome = Outcome { scenario, window, calls, turns, overlaps, events: events.0.clone() };
+        let outcome = Outcome { scenario, window, calls, turns, overlaps };
         outcome.ensure_complete()?;
         outcomes.push(outcome);
     }
@@ -182,35 +164,23 @@ async fn scale_all(stages: &[Stage], hosts: usize) -> Result<()> {
     try_join_all(stages.iter().map(|stage| stage.wait_for_hosts(hosts))).await.map(drop)
 }
 
-/// Steps of a scenario with their times. Each is also printed.
-#[derive(Default)]
-struct Events(Vec<(i64, String)>);
-
-impl Events {
-    fn add(&mut self, what: impl Into<String>) {
-        let what = what.into();
-        say(&what);
-        self.0.push((now(), what));
-    }
-}
-
-async fn scale(stages: &[Stage], events: &mut Events) -> Result<()> {
+async fn scale(stages: &[Stage]) -> Result<()> {
     for hosts in [MANY_HOSTS, FEW_HOSTS] {
-        events.add(format!("scaling to {hosts} hosts"));
+        say(format!("scaling to {hosts} hosts"));
         scale_all(stages, hosts).await?;
-        events.add(format!("{hosts} hosts"));
+        say(format!("{hosts} hosts"));
         sleep(SETTLE).await;
     }
     Ok(())
 }
 
-async fn kill_leader(stage: &Stage, events: &mut Events) -> Result<()> {
+async fn kill_leader(stage: &Stage) -> Result<()> {
     let access = stage.access();
     let name = leader(access).await?;
     let pods = Api::<Pod>::namespaced(access.client(), NAMESPACE);
     let before = restarts(&pods.get(&name).await?);
     let process = stage.process(NAMESPACE, &name, PLACEMENT)?;
-    events.add(format!("killing the leader {name}"));
+    say(format!("killing the leader {name}"));
     process.signal(Signal::KILL)?;
     let (window, deadline) = (Instant::now() + AFTER_LEADER, Instant::now() + TIMEOUT);
     while process.is_alive() {
@@ -218,7 +188,7 @@ async fn kill_leader(stage: &Stage, events: &mut Events) -> Result<()> {
         sleep(POLL).await;
     }
     let next = leader(access).await?;
-    events.add(format!("{next} leads"));
+    say(format!("{next} leads"));
     loop {
         let pod = pods.get(&name).await?;
         if restarts(&pod) > before && is_ready(&pod) {
@@ -227,17 +197,17 @@ async fn kill_leader(stage: &Stage, events: &mut Events) -> Result<()> {
         ensure!(Instant::now() < deadline, "{name} is not ready again after its process was killed");
         sleep(POLL).await;
     }
-    events.add(format!("{name} is ready again"));
+    say(format!("{name} is ready again"));
     sleep_until(window).await;
     Ok(())
 }
 
-async fn restart_replicas(access: &Access, events: &mut Events) -> Result<()> {
+async fn restart_replicas(access: &Access) -> Result<()> {
     let pods = Api::<Pod>::namespaced(access.client(), NAMESPACE);
     for name in access.pod_names(NAMESPACE, PLACEMENT).await? {
         let uid = pods.get(&name).await?.metadata.uid;
         let role = if leader(access).await? == name { "leader" } else { "follower" };
-        events.add(format!("deleting {name}, a {role}"));
+        say(format!("deleting {name}, a {role}"));
         let (next, deadline) = (Instant::now() + PER_REPLICA, Instant::now() + TIMEOUT);
         pods.delete(&name, &DeleteParams::default()).await?;
         loop {
@@ -249,23 +219,23 @@ async fn restart_replicas(access: &Access, events: &mut Events) -> Result<()> {
             ensure!(Instant::now() < deadline, "{name} is not ready again after its pod was deleted");
             sleep(POLL).await;
         }
-        events.add(format!("{name} is ready again"));
+        say(format!("{name} is ready again"));
         sleep_until(next).await;
     }
     Ok(())
 }
 
-async fn stop_sidecars(stages: &[Stage], events: &mut Events) -> Result<()> {
+async fn stop_sidecars(stages: &[Stage]) -> Result<()> {
     let sidecars = try_join_all(stages.iter().map(Stage::sidecar_of_a_host)).await?;
     let (pods, processes): (Vec<_>, Vec<_>) = sidecars.into_iter().unzip();
     let pods = pods.join(", ");
-    events.add(format!("suspending the sidecar of {pods}"));
+    say(format!("suspending the sidecar of {pods}"));
     let suspended = Suspended::suspend(processes.clone())?;
     sleep(STOPPED).await;
     let were_suspended = processes.iter().all(Identity::is_suspended);
     drop(suspended);
     ensure!(were_suspended, "the sidecar of {pods} was not suspended");
-    events.add(format!("the sidecar of {pods} continues"));
+    say(format!("the sidecar of {pods} continues"));
     sleep(AFTER_STOP).await;
     ensure!(processes.iter().all(Identity::is_alive), "the sidecar of {pods} was restarted meanwhile");
     Ok(())
@@ -290,4 +260,52 @@ async fn leader(access: &Access) -> Result<String> {
 
 fn now() -> i64 {
     i64::try_from(OffsetDateTime::now_utc().unix_timestamp_nanos()).unwrap_or(i64::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SECOND: i64 = 1_000_000_000;
+
+    fn outcome() -> Outcome {
+        let turn = |id: &str, host: &str, begin, end| Turn {
+            id: id.into(),
+            actor: "x".into(),
+            host: host.into(),
+            begin,
+            end,
+            cut: None,
+        };
+        let turns = vec![turn("t1", "a", 0, SECOND), turn("t2", "b", SECOND / 2, SECOND)];
+        let call =
+            |begin, error: &str| Call { begin, took: SECOND / 4, turn_ms: 200, turn: "t1".into(), error: error.into() };
+        Outcome {
+            scenario: Scenario::LeaderKilled,
+            window: Window { begin: 0, end: 3 * SECOND },
+            calls: vec![call(0, ""), call(SECOND, "no 17"), call(2 * SECOND, "")],
+            overlaps: turns::overlaps(&turns),
+            turns,
+        }
+    }
+
+    #[test]
+    fn two_owners_are_an_error_only_in_scenarios_that_demand_one() {
+        assert!(outcome().ensure_one_owner().is_err());
+        Outcome { scenario: Scenario::SidecarStopped, ..outcome() }.ensure_one_owner().unwrap();
+        Outcome { overlaps: Vec::new(), ..outcome() }.ensure_one_owner().unwrap();
+        let mut cut_off = outcome();
+        cut_off.overlaps[0].running.cut = Some(SECOND / 4);
+        cut_off.ensure_one_owner().unwrap();
+    }
+
+    #[test]
+    fn a_lost_turn_and_a_scenario_without_moves_are_errors() {
+        outcome().ensure_complete().unwrap();
+        outcome().ensure_meaningful().unwrap();
+        let lost = Outcome { turns: outcome().turns.split_off(1), ..outcome() };
+        assert!(lost.ensure_complete().is_err() && lost.ensure_meaningful().is_err());
+        assert!(Outcome { scenario: Scenario::Scale, ..outcome() }.ensure_meaningful().is_err());
+        assert!(Outcome { window: Window { begin: 0, end: 40 * SECOND }, ..outcome() }.ensure_meaningful().is_err());
+    }
 }

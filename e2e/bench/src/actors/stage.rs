@@ -27,20 +27,10 @@ const APP_PORT: u16 = 8080;
 const READY_TIMEOUT: Duration = Duration::from_mins(3);
 const GONE_TIMEOUT: Duration = Duration::from_mins(2);
 
-/// The calls to actors with short turns.
-#[derive(Debug, Clone, Copy)]
-pub struct Load {
-    /// Calls per second from each caller.
-    pub rate: u32,
-    /// Short enough that calls that wait for each other end within the drain.
-    turn_ms: u32,
-}
-
-impl Load {
-    /// Keeps the actors busy with few calls, so that two cores have time left for starting pods.
-    pub const TEST: Self = Self { rate: 5, turn_ms: 300 };
-}
-
+/// Short calls per second from each caller. They keep the actors busy, and leave two cores time for starting pods.
+pub const RATE: u32 = 5;
+/// Short enough that calls that wait for each other end within the drain.
+const SHORT_TURN_MS: u32 = 300;
 pub const SHORT_ACTORS: usize = 30;
 /// Each of these actors has one caller, which calls it again and again.
 pub const LONG_ACTORS: usize = 10;
@@ -52,7 +42,6 @@ pub struct Stage {
     access: Access,
     namespace: String,
     callers: Vec<String>,
-    load: Load,
 }
 
 /// The answer of a caller that is stopped.
@@ -63,25 +52,25 @@ struct Stopped {
 
 impl Stage {
     /// Creates the namespace with one host and the callers, and waits until all are ready.
-    pub async fn set(cluster: &Cluster, access: &Access, release: &Release, load: Load) -> Result<Self> {
-        let mut stage = Self::create(cluster, access, (release, load), [1, CALLER_PODS]).await?;
+    pub async fn set(cluster: &Cluster, access: &Access, release: &Release) -> Result<Self> {
+        let mut stage = Self::create(cluster, access, release, [1, CALLER_PODS]).await?;
         stage.callers = access.pod_names(&stage.namespace, CALLERS).await?;
         Ok(stage)
     }
 
     /// The same with so many hosts, and without callers.
-    pub async fn of_hosts(cluster: &Cluster, access: &Access, cast: (&Release, Load), hosts: usize) -> Result<Self> {
-        Self::create(cluster, access, cast, [hosts, 0]).await
+    pub async fn of_hosts(cluster: &Cluster, access: &Access, release: &Release, hosts: usize) -> Result<Self> {
+        Self::create(cluster, access, release, [hosts, 0]).await
     }
 
     async fn create(
         cluster: &Cluster,
         access: &Access,
-        (release, load): (&Release, Load),
+        release: &Release,
         [hosts, callers]: [usize; 2],
     ) -> Result<Self> {
         let namespace = format!("actors-{}", release.version.replace('.', "-"));
-        let stage = Self { cluster: cluster.clone(), access: access.clone(), namespace, callers: Vec::new(), load };
+        let stage = Self { cluster: cluster.clone(), access: access.clone(), namespace, callers: Vec::new() };
         stage.remove().await?;
         stage.wait_until_removed().await?;
         let password = &cluster.credentials()?.valkey_password;
@@ -187,7 +176,7 @@ impl Stage {
         for (index, caller) in self.callers.iter().enumerate() {
             let long = (index..LONG_ACTORS).step_by(self.callers.len()).map(|n| format!("long-{n}"));
             let plan = json!({
-                "type": "Turns", "rate": self.load.rate, "actors": SHORT_ACTORS, "turn_ms": self.load.turn_ms,
+                "type": "Turns", "rate": RATE, "actors": SHORT_ACTORS, "turn_ms": SHORT_TURN_MS,
                 "first": index * SHORT_ACTORS / self.callers.len(),
                 "long": long.collect::<Vec<_>>(), "long_turn_ms": LONG_TURN_MS,
             });

@@ -17,8 +17,6 @@ pub struct Turn {
     pub host: String,
     pub begin: i64,
     pub end: i64,
-    /// Whether the end was recorded.
-    pub ended: bool,
     /// When the sidecar cancelled the turn.
     pub cut: Option<i64>,
 }
@@ -105,7 +103,6 @@ pub fn parse(journal: &str) -> Result<Vec<Turn>> {
                     host: (*host).to_owned(),
                     begin,
                     end: begin + number(length)?,
-                    ended: false,
                     cut: None,
                 };
                 turns.entry(turn.id.clone()).or_insert(turn);
@@ -117,7 +114,6 @@ pub fn parse(journal: &str) -> Result<Vec<Turn>> {
             ["e", id, end] => {
                 let turn = turns.get_mut(*id).with_context(|| format!("turn {id} ends but never began"))?;
                 turn.end = number(end)?;
-                turn.ended = true;
             }
             _ => bail!("journal line {line:?} is invalid"),
         }
@@ -131,7 +127,7 @@ mod tests {
 
     fn turn(actor: &str, host: &str, begin: i64, end: i64) -> Turn {
         let id = format!("{host}/{begin}");
-        Turn { id, actor: actor.into(), host: host.into(), begin, end, ended: true, cut: None }
+        Turn { id, actor: actor.into(), host: host.into(), begin, end, cut: None }
     }
 
     fn begun(turns: &[Turn]) -> Vec<i64> {
@@ -193,8 +189,8 @@ mod tests {
     fn repeated_lines_of_the_journal_count_once() {
         let journal = "b p/1 x p 100 50\nb p/1 x p 100 50\nb p/2 y p 120 50\nc p/2 130\ne p/1 155\n";
         let turns = parse(journal).unwrap();
-        let short: Vec<_> = turns.iter().map(|t| (t.id.as_str(), t.begin, t.end, t.ended, t.cut)).collect();
-        assert_eq!(short, [("p/1", 100, 155, true, None), ("p/2", 120, 170, false, Some(130))]);
+        let short: Vec<_> = turns.iter().map(|t| (t.id.as_str(), t.begin, t.end, t.cut)).collect();
+        assert_eq!(short, [("p/1", 100, 155, None), ("p/2", 120, 170, Some(130))]);
     }
 
     #[test]
