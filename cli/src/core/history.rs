@@ -194,15 +194,15 @@ mod tests {
         for (seconds, writes, health, errors) in [
             (0, Some((0, 0)), "healthy", ""),
             (30, Some((30, 0)), "healthy", ""),
-            (100, Some((30, 70)), "degraded for 70s", "12:00:30 (70s)"),
-            (110, Some((30, 70)), "degraded for 80s", "12:00:30 (80s)"),
-            (140, None, "degraded", "12:00:30 (110s)"),
-            (170, Some((90, 70)), "healthy", "12:00:30, until 12:01:40"),
-            (180, None, "not known", "12:00:30, until 12:01:40"),
+            (100, Some((30, 70)), "degraded for 70s", "before 12:01:40 (over 0s)"),
+            (110, Some((30, 70)), "degraded for 80s", "before 12:01:40 (over 10s)"),
+            (140, None, "degraded", "before 12:01:40 (over 40s)"),
+            (170, Some((90, 70)), "healthy", "before 12:01:40, last counted 12:01:40"),
+            (180, None, "not known", "before 12:01:40, last counted 12:01:40"),
             (1010, Some((99, 70)), "healthy", ""),
-            (1020, Some((99, 71)), "healthy", "before 12:16:50 (over 10s)"),
-            (1090, Some((99, 71)), "healthy", "before 12:16:50, until 12:17:00"),
-            (1100, Some((99, 171)), "degraded for 10s", "before 12:16:50 (over 90s)"),
+            (1020, Some((99, 71)), "healthy", "before 12:17:00 (over 0s)"),
+            (1090, Some((99, 71)), "healthy", "before 12:17:00, last counted 12:17:00"),
+            (1100, Some((99, 171)), "degraded for 10s", "before 12:17:00 (over 80s)"),
         ] {
             let now = sample::now() + SignedDuration::from_secs(seconds);
             let mut evidence = Evidence { now, services: Err(Late), ..sample::evidence() };

@@ -25,9 +25,13 @@ pub struct Point {
 /// A run of points with errors. Points without requests do not interrupt it.
 #[derive(Clone, Copy, Debug)]
 pub struct Errors {
+    /// An estimate of the first error's time.
     pub began: Timestamp,
+    /// The time of the first reading with errors.
+    noticed: Timestamp,
     /// Whether the run was there at the first look, and so may be older than `began`.
     pub may_be_older: bool,
+    /// The time of the last reading with new errors.
     pub last: Timestamp,
     /// Whether a point with requests and without errors has followed.
     pub has_ended: bool,
@@ -63,13 +67,13 @@ impl Errors {
         !self.has_ended && now.duration_since(self.last) < CURRENT
     }
 
+    /// Counters do not tell when between two readings an error came, so this names only the times of readings.
     pub fn cell(self, now: Timestamp) -> Cell {
-        let [began, last] = [self.began, self.last].map(|time| time.strftime("%H:%M:%S"));
-        let (before, over) = if self.may_be_older { ("before ", "over ") } else { ("", "") };
+        let [noticed, last] = [self.noticed, self.last].map(|time| time.strftime("%H:%M:%S"));
         if !self.goes_on(now) {
-            return Cell::toned(format!("{before}{began}, until {last}"), Tone::Muted);
+            return Cell::toned(format!("before {noticed}, last counted {last}"), Tone::Muted);
         }
-        Cell::toned(format!("{before}{began} ({over}{})", span(now.duration_since(self.began))), Tone::Bad)
+        Cell::toned(format!("before {noticed} (over {})", span(now.duration_since(self.noticed))), Tone::Bad)
     }
 }
 
@@ -81,7 +85,7 @@ impl Trend {
             (run, Some(true)) => {
                 // If some requests have succeeded, the errors may have begun at any time until the point's end.
                 let (began, last) = (if point.errors < Some(1.0) { point.to } else { point.from }, point.to);
-                *run = Some(Errors { began, may_be_older, last, has_ended: false });
+                *run = Some(Errors { began, noticed: last, may_be_older, last, has_ended: false });
             }
             (Some(run), Some(false)) => run.has_ended = true,
             _ => {}

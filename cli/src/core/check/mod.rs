@@ -190,7 +190,7 @@ impl Report {
     fn add(&mut self, id: &str, verdict: impl Into<Option<Verdict>>) {
         let Some(mut verdict) = verdict.into() else { return };
         if verdict.is_late() {
-            verdict.fix = Some("the cluster is slow; give it more time, as with --timeout 30s".into());
+            verdict.fix = Some("the cluster is slow; give it more time with a longer --timeout".into());
         }
         self.checks.push(Row { id: id.into(), verdict });
     }

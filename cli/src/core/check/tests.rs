@@ -149,7 +149,7 @@ fn a_control_plane_that_is_not_seen_is_neither_good_nor_bad() {
     let report = Report::health(&slow);
     assert!(report.is_blind() && report.count(Status::Failed) == 0, "{report:#?}");
     let text = report.text(Colours::Off);
-    assert!(text.matches("no answer within").count() == 1 && text.contains("--timeout 30s"), "{text}");
+    assert!(text.matches("no answer within").count() == 1 && text.contains("a longer --timeout"), "{text}");
     assert!(!Report::health(&healthy()).is_blind());
     let [services, pods] = ["get deployments", "list pods"].map(|right| Unseen::Forbidden(right.into()));
     let text = Report::health(&Facts { services: Err(services), pods: Err(pods), ..healthy() }).text(Colours::Off);

@@ -64,9 +64,9 @@ fn unscheduled(app: &Subject<'_>) -> Option<Cause> {
     let mut peers = app.serving().filter_map(Running::reading).flat_map(|reading| reading.total.keys());
     let is_needed =
         peers.any(|peer| matches!(peer.kind, Kind::Job | Kind::Reminder | Kind::Activity | Kind::Execution));
-    let cause =
-        Cause::fault("JobsWait", "it gets no jobs, reminders or steps of workflows", app.way_to(Role::Scheduler));
-    (is_needed && app.evidence.stopped.contains(&Role::Scheduler)).then_some(cause)
+    (is_needed && app.evidence.stopped.contains(&Role::Scheduler)).then(|| {
+        Cause::fault("JobsWait", "it gets no jobs, reminders or steps of workflows", app.way_to(Role::Scheduler))
+    })
 }
 
 /// The command that lists the app's jobs, for use in advice.

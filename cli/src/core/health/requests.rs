@@ -64,6 +64,8 @@ fn counted(target @ &Target { sidecar, symptom, .. }: &Target<'_, '_>) -> Option
         _ => what.clone(),
     };
     let verb = match symptom.extent {
+        // Without a second scrape, the failures may well go on.
+        _ if symptom.seconds == 0.0 && streak.0.is_empty() => format!("{subject} has had failures"),
         Extent::Ever | Extent::Past if streak.0.is_empty() => format!("{subject} has failed earlier"),
         _ if symptom.counts.errors == 0.0 => format!("{subject} refuses requests"),
         Extent::Some => format!("{subject} fails at times"),
