@@ -3,6 +3,8 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use serde_json::{Map, Value, json};
 
 use crate::json::{entries, items, text};
@@ -146,10 +148,17 @@ impl Object {
     }
 }
 
-/// Reduces a Secret to its name and the names of its keys. Annotations are dropped too, because `kubectl apply` copies
-/// the values into one of them.
+/// Whether a value is one line that ends in a line break, as `echo` writes it. A document, such as JSON, may end so.
+fn has_stray_newline(value: &[u8]) -> bool {
+    let line = str::from_utf8(value).unwrap_or_default();
+    line.ends_with('\n') && !line.trim_end().contains('\n') && !line.starts_with(['{', '[', '<'])
+}
+
+/// Reduces a Secret to its name, and the names of its keys with whether the value has a stray newline. Annotations are
+/// dropped too, because `kubectl apply` copies the values into one of them.
 fn without_values(secret: &Value) -> Value {
-    let keys = entries(&secret["data"]).chain(entries(&secret["stringData"]));
-    let keys: Map<String, Value> = keys.map(|(key, _)| (key.to_owned(), Value::Null)).collect();
+    let encoded = entries(&secret["data"]).map(|(key, value)| (key, STANDARD.decode(text(value)).unwrap_or_default()));
+    let values = encoded.chain(entries(&secret["stringData"]).map(|(key, value)| (key, text(value).into())));
+    let keys: Map<String, Value> = values.map(|(key, it)| (key.to_owned(), has_stray_newline(&it).into())).collect();
     json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": secret["metadata"]["name"]}, "data": keys})
 }

@@ -159,6 +159,9 @@ rules! {
         "write the name of the server's Service";
     1032 ODD_PLACEHOLDER Info "A placeholder does not do what it seems to",
         "each app gets another value", "unless that is meant, write the name of the namespace";
+    1033 SECRET_NEWLINE Warning "A value in a Secret ends in a newline",
+        "the newline becomes part of the password, token or address",
+        "store the value without it, for example with `printf %s` in place of `echo`";
 
     2001 MISSING_PUBSUB Error "The pub/sub of a Subscription does not exist for the app",
         "no message is delivered", "create the pub/sub in this namespace, with the app in its scopes";

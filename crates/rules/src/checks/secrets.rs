@@ -1,5 +1,5 @@
 //! Checks that the Secrets, their keys and the secret stores that an object refers to exist. The checks see only the
-//! names of a Secret's keys, never its values.
+//! names of a Secret's keys and whether a value ends in a newline, never the values.
 
 use literals::names::is_subdomain;
 
@@ -8,7 +8,7 @@ use crate::index::Namespace;
 use crate::json::{entries, text};
 use crate::kind::Kind;
 use crate::report::{Absent, Report};
-use crate::rule::{MISSING_SECRET, MISSING_SECRET_KEY, MISSING_SECRET_STORE, Rule, SECRET_STORE_CYCLE};
+use crate::rule::{MISSING_SECRET, MISSING_SECRET_KEY, MISSING_SECRET_STORE, Rule, SECRET_NEWLINE, SECRET_STORE_CYCLE};
 use crate::secret_references::{
     Reference, fields, has_misplaced_store, kubernetes_references, needed_store, other_store,
 };
@@ -67,7 +67,10 @@ pub fn follow(report: &mut Report<'_>, namespace: &Namespace<'_>, no_secret: &'s
             continue;
         };
         let data = &secret.json()["data"];
-        if data.get(key).is_none() {
+        if data[key] == true && report.object.kind().is_dapr() {
+            let problem = format!("the key {} of {} ends in a newline", quoted(key), secret.title());
+            report.add(SECRET_NEWLINE.at(at, problem));
+        } else if data.get(key).is_none() {
             let keys: Vec<&str> = entries(data).map(|(key, _)| key).take(MAX_KEYS).collect();
             let others = if keys.is_empty() { String::new() } else { format!(", or use one of {}", keys.join(", ")) };
             let draft = no_key.at(at, format!("{} has no key {}", secret.title(), quoted(key)));

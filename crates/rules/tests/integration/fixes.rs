@@ -36,6 +36,7 @@ remove or rename one of them | ..
 write one of these values | . = oldest
 write the name of the server's Service | . = valkey:6379
 unless that is meant, write the name of the namespace | . = valkey.shop.svc:6379
+store the value without it | /1/data/password = ZXhhbXBsZQ==
 create a Component "events" of a type pubsub.* | /- = {apiVersion: dapr.io/v1alpha1, kind: Component, metadata: {name: events}, spec: {type: pubsub.in-memory, version: v1, metadata: []}}
 join them into one, with routes.rules | /1 | /0/spec/routes/rules = [{match: event.data.audit, path: /audit}]
 keep one of the two forms | /0/spec/route
