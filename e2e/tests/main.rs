@@ -29,6 +29,7 @@ const FILES: &[&[e2e::suite::needs::Test]] = &[
     plugin::compat_check::TESTS,
     installation::compat_cilium::TESTS,
     harness::compat_crates::TESTS,
+    resources::compat_canary::TESTS,
     resources::compat_crds::TESTS,
     installation::compat_defaults::TESTS,
     disruptions::compat_disruption::TESTS,

@@ -2,6 +2,7 @@
 
 pub mod admit_mistakes;
 pub mod admit_subscriptions;
+pub mod compat_canary;
 pub mod compat_crds;
 pub mod compat_hot_reload;
 pub mod compat_hot_reload_older;

@@ -283,10 +283,7 @@ impl Connection {
     /// the fallback for when the watch of pods cannot say.
     async fn listed_pods(&self, caller: &Caller) -> Result<AppConfigurations, PodsUnreadable> {
         // Boxed, so that this rarely used future does not enlarge the future of every call.
-        let mut pods = Box::pin(self.pods.of_app(&caller.app(), Search::Injected)).await?;
-        if pods.is_empty() {
-            pods = Box::pin(self.pods.of_app(&caller.app(), Search::NotInjected)).await?;
-        }
+        let pods = Box::pin(self.pods.any_of_app(&caller.app())).await?;
         let mut listed = AppConfigurations::default();
         listed.reset(pods.iter().map(|pod| (pod.name.clone(), pod.dapr_pod.clone())).collect());
         Ok(listed)
@@ -340,11 +337,13 @@ impl Connection {
         // Streams that the sidecar has requested must be registered before the list is built, or it would miss a change
         // in between.
         self.opening.wait().await;
-        // If a Secret or the pods cannot be read, a running sidecar gets an undecodable list instead of an error,
-        // because after a failed poll it would stop applying events too.
+        // If no list is safe, a running sidecar gets an undecodable one instead of an error, because after a failed
+        // poll it would stop applying events too.
         let ignored = |reason: String| self.reply(caller, [frame::undecodable(&reason)].into_iter());
-        let versions = match self.store.list(kind, caller, phase).await {
-            Err(reason @ Unavailable::Unresolved { .. }) => return Ok(ignored(reason.to_string())),
+        let versions = match self.store.list(kind, caller, self.number, phase).await {
+            Err(reason @ (Unavailable::Unresolved { .. } | Unavailable::OnTrial { .. })) => {
+                return Ok(ignored(reason.to_string()));
+            }
             listed => listed?,
         };
         let Some(policies) = self.policies(kind, caller, agent) else {

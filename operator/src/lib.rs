@@ -10,6 +10,8 @@
 //! | operator.identity | SVID, trust anchors | sentry, anchor file | watch channel | stop, or refused first SVID |
 //! | operator.watch.* (one per kind, pods and Services, of each watched namespace) | a watch | API server | store | stop |
 //! | operator.secrets | requests and watches of Secrets | store, API server | store | stop |
+//! | operator.ledgers | a watch of their ConfigMap | store, API server | store, API server | stop |
+//! | operator.trials | reads of pods | timer, store, API server | store | stop |
 //! | operator.api | connections of sidecars | gRPC | store | at most 5 s after stop |
 //! | operator.webhook | connections of the API server | HTTPS | HTTPS | at most 20 s after stop |
 //! | operator.crd | – | trust anchors, API server | the CRD, operator.events | stop |
@@ -33,6 +35,7 @@ pub mod core;
 mod dynamic_resource;
 pub mod eviction;
 pub mod grpc;
+pub mod ledgers;
 pub mod metrics;
 pub mod old_roots;
 pub mod pod_reader;
@@ -45,6 +48,7 @@ pub mod sidecar_state;
 pub mod status;
 pub mod stranded_sidecars;
 pub mod system_configuration;
+pub mod trials;
 pub mod uninjected_pods;
 pub mod upgrade;
 pub mod watches;
@@ -73,6 +77,7 @@ use crate::core::eviction::stranded::Evicted;
 use crate::core::service::{Mtls, WorkloadKind};
 use crate::eviction::Gate;
 use crate::grpc::Api;
+use crate::ledgers::Ledgers;
 use crate::metrics::Metrics;
 use crate::old_roots::OldRoots;
 use crate::pod_reader::PodReader;
@@ -197,6 +202,8 @@ impl Operator {
         let (mtls, trust_domain) = (system.mtls, system.trust_domain.clone());
         let workload = self.start_identity(system)?;
         let api = admin::listen(&self.config.args.listen_address, self.config.args.port).await?;
+        let ledgers = Ledgers::load(self.client.clone(), self.config.namespace.clone(), Arc::clone(&self.store)).await;
+        self.tasks.spawn("operator.ledgers", |stop| ledgers.run(stop));
         self.start_watches();
         self.start_api(Incoming::new(api, Some(workload.server_mtls())));
         let leading = self.start_lease();
@@ -287,6 +294,7 @@ impl Operator {
             tracing::info!(%address, "gRPC API is listening");
         }
         let pods = PodReader::new(Some(self.client.clone()));
+        self.tasks.spawn("operator.trials", |stop| trials::run(Arc::clone(&self.store), pods.clone(), stop));
         let api = Api::new(Arc::clone(&self.store), pods, self.config.watch_namespaces.clone());
         let admission = self.admission.clone();
         self.tasks.spawn("operator.api", |stop| api.serve(incoming, admission, stop));

@@ -124,6 +124,12 @@ impl PodReader {
         })
     }
 
+    /// Lists the app's injected pods, or else those that bring their own `daprd`.
+    pub async fn any_of_app(&self, app: &AppIdentity) -> Result<Arc<[AppPod]>, PodsUnreadable> {
+        let pods = self.of_app(app, Search::Injected).await?;
+        if pods.is_empty() { self.of_app(app, Search::NotInjected).await } else { Ok(pods) }
+    }
+
     async fn next_list(&self, client: &Client, app: &AppIdentity, search: Search) -> Result<Arc<[AppPod]>, String> {
         let lists = self.shared.lists.get_or((app.clone(), search), AppLists::default);
         let too_old = *lists.begun.lock();

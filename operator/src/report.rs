@@ -44,7 +44,10 @@ fn count(report: &ProblemReport, metrics: &Metrics) {
         Some(ObjectProblem::Unreadable(_)) => metrics.object_refused(report.kind),
         Some(ObjectProblem::Unresolved(_)) => metrics.secret_unresolved(report.kind),
         Some(
-            ObjectProblem::InvalidPolicy(_) | ObjectProblem::SecretInNewerField(_) | ObjectProblem::Withheld { .. },
+            ObjectProblem::InvalidPolicy(_)
+            | ObjectProblem::SecretInNewerField(_)
+            | ObjectProblem::Withheld { .. }
+            | ObjectProblem::Held(_),
         )
         | None => {}
     }
@@ -83,6 +86,9 @@ fn write(report: &ProblemReport, left_out: u64) {
                 %namespace, name, kind = kind_name, %field, left_out,
                 "a field that is newer than this control plane refers to a Secret, which is not resolved"
             );
+        }
+        Some(ObjectProblem::Held(reason)) => {
+            tracing::warn!(%namespace, name, %reason, left_out, "change of a Component is held back");
         }
         None => tracing::info!(%namespace, name, kind = kind_name, left_out, "resource has no more problems"),
     }

@@ -5,6 +5,7 @@
 //! cannot be answered yet blocks until its namespace and kind change. That happens while a Secret is being fetched, and
 //! before the operator's *first list* of the kind has arrived from the API server.
 
+mod agenda;
 pub mod event_stream;
 mod manifests;
 mod secret_work;
@@ -15,7 +16,7 @@ mod stream_queue;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
-use std::time::Duration;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use identity::Namespace;
 use parking_lot::{Mutex, RwLock};
@@ -29,7 +30,8 @@ use self::stream_queue::StreamQueue;
 use crate::core::Uptime;
 use crate::core::api_kind::ApiKind;
 use crate::core::distribution::app_configuration::{Assignment, DaprPod};
-use crate::core::distribution::index::{Caller, Effects, Found, Index, Listing, Phase, Stored, Synced};
+use crate::core::distribution::index::{Caller, Client, Effects, Found, Index, Listing, Phase, Stored, Synced};
+use crate::core::distribution::ledger::Ledger;
 use crate::core::distribution::object_version::ObjectVersion;
 use crate::core::distribution::old_versions::{Limits, Memory, Unsent};
 use crate::core::distribution::secret_index::SecretState;
@@ -40,6 +42,7 @@ use crate::core::reporting::object_problem::ProblemReport;
 use crate::core::reporting::review::{Name, Resource, Snapshot};
 use crate::metrics::Metrics;
 
+pub use agenda::Agenda;
 pub use manifests::Manifests;
 pub use stream_queue::Queues;
 
@@ -63,6 +66,8 @@ pub enum Unavailable {
     /// sidecar has.
     #[error("{kind} {object} refers to a Secret that cannot be read")]
     Unresolved { kind: &'static str, object: ObjectKey },
+    #[error("a change of the Component {object} is on trial or held back, so this sidecar gets only events")]
+    OnTrial { object: ObjectKey },
 }
 
 #[derive(Debug)]
@@ -91,13 +96,16 @@ struct Shards {
     /// The namespaces that have their own lists and watches, because of `--watch-namespace`. Their shards are never
     /// dropped.
     listed_alone: BTreeSet<Namespace>,
+    /// The start of the process, as time since 1970.
+    epoch: Duration,
+    /// Whether an earlier process of the operator has kept the ledgers.
+    are_ledgers_continued: bool,
 }
 
 impl Shards {
     fn get_or_add(&mut self, namespace: &Namespace) -> Arc<Shard> {
-        let synced = self.synced;
         let shard = || {
-            let index = Index::new(synced);
+            let index = Index::new(self.synced, Ledger::new(namespace.clone(), self.epoch, self.are_ledgers_continued));
             Arc::new(Shard {
                 memory: index.memory().clone(),
                 state: Mutex::new(State { index, stream_queues: HashMap::new() }),
@@ -120,15 +128,20 @@ pub struct ResourceStore {
     /// Limits log lines about requests, by namespace of the caller. Callers without identity share the key "".
     pub request_log: LogLimiter<String>,
     pub manifests: Manifests,
+    /// The namespaces whose trials depend on the time.
+    pub trying: Agenda,
+    /// The namespaces whose ledger has something to be saved.
+    pub unsaved: Agenda,
 }
 
 impl ResourceStore {
     /// Creates an empty store. Also returns the channel on which it reports problems of objects.
     pub fn new(metrics: Metrics) -> (Arc<Self>, mpsc::Receiver<ProblemReport>) {
         let (reports, reported) = mpsc::channel(REPORTS_WAITING);
+        let epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let store = Self {
             started: Instant::now(),
-            shards: RwLock::default(),
+            shards: RwLock::new(Shards { epoch, ..Shards::default() }),
             synced: watch::Sender::new(Synced::default()),
             next_stream: AtomicU64::new(0),
             secret_work: SecretWorkQueue::default(),
@@ -136,6 +149,8 @@ impl ResourceStore {
             metrics,
             request_log: LogLimiter::strict(),
             manifests: Manifests::default(),
+            trying: Agenda::default(),
+            unsaved: Agenda::default(),
         };
         (Arc::new(store), reported)
     }
@@ -152,7 +167,7 @@ impl ResourceStore {
     }
 
     /// Applies an input to the index of a namespace and carries out the effects.
-    fn change(&self, namespace: &Namespace, input: impl FnOnce(&mut Index, Uptime) -> Effects) {
+    pub(crate) fn change(&self, namespace: &Namespace, input: impl FnOnce(&mut Index, Uptime) -> Effects) {
         self.change_shard(namespace, &self.shard(namespace), input);
     }
 
@@ -170,6 +185,7 @@ impl ResourceStore {
         }
         // Done under the lock, so that Secrets are wanted and released in the order in which the index decided it.
         self.secret_work.add(namespace, effects.wanted, effects.released);
+        self.schedule(namespace, &mut state.index);
         drop(state);
         for queue in woken {
             queue.wake();
@@ -185,6 +201,26 @@ impl ResourceStore {
         for report in effects.reports {
             self.report(report);
         }
+    }
+
+    /// Hands the namespace to the tasks that advance its trials and save its ledger, if they have work there.
+    fn schedule(&self, namespace: &Namespace, index: &mut Index) {
+        if index.is_trying() {
+            self.trying.add(namespace);
+        }
+        if index.ledger().is_unsaved() {
+            self.unsaved.add(namespace);
+        }
+    }
+
+    /// Records that the ledgers were kept before this process started. Must be called before anything is stored.
+    pub fn continue_ledgers(&self) {
+        self.shards.write().are_ledgers_continued = true;
+    }
+
+    /// The text of the namespace's ledger, which then counts as saved.
+    pub fn save_ledger(&self, namespace: &Namespace) -> String {
+        self.shard(namespace).state.lock().index.ledger().save(self.now())
     }
 
     pub fn report(&self, report: ProblemReport) {
@@ -319,14 +355,22 @@ impl ResourceStore {
         &self,
         kind: ApiKind,
         caller: &Caller,
+        connection: u64,
         phase: Phase,
     ) -> Result<Vec<Arc<ObjectVersion>>, Unavailable> {
-        let ask = |index: &mut Index, now| match index.list(kind, &caller.sidecar, phase, now) {
-            Listing::Shown(versions) => Some(Ok(versions)),
+        let client = Client { id: &caller.sidecar, connection };
+        let ask = |index: &mut Index, now| match index.list(kind, client, phase, now) {
+            Listing::Shown(versions) => {
+                self.schedule(&caller.namespace, index);
+                Some(Ok(versions))
+            }
+            Listing::OnTrial(object) => Some(Err(Unavailable::OnTrial { object })),
             Listing::Unresolved(object) => Some(Err(Unavailable::Unresolved { kind: kind.name(), object })),
             Listing::Waiting => None,
         };
-        self.hold(kind, &caller.namespace, ask).await?
+        self.hold(kind, &caller.namespace, ask).await?.inspect_err(|_| {
+            self.change(&caller.namespace, |index, now| index.list_as_events(kind, client, now));
+        })
     }
 
     /// Looks up one object for the caller. Blocks, for at most 30 s, until the kind's first list has arrived, and the
@@ -437,9 +481,11 @@ impl ResourceStore {
     /// come.
     pub fn sweep(&self) {
         let now = self.now();
-        let shards: Vec<_> = self.shards.read().by_namespace.values().cloned().collect();
-        for shard in shards {
-            shard.state.lock().index.forget_deleted(now);
+        let shards = self.shards.read().by_namespace.clone();
+        for (namespace, shard) in shards {
+            let index = &mut shard.state.lock().index;
+            index.forget_deleted(now);
+            self.schedule(&namespace, index);
         }
         let mut shards = self.shards.write();
         let Shards { by_namespace, listed_alone, .. } = &mut *shards;

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use identity::Namespace;
 use informer::{Collection, Event, Informer, Key, Object};
 use k8s_openapi::api::core::v1::{Pod, Service};
+use k8s_openapi::jiff::Timestamp;
 use kube::Client;
 use kube::api::ApiResource;
 use runtime::{BoxError, CancellationToken};
@@ -152,9 +153,10 @@ struct PodHead {
 }
 
 #[derive(Default, Deserialize)]
-#[serde(default)]
+#[serde(default, rename_all = "camelCase")]
 struct PodMetadata {
     uid: String,
+    creation_timestamp: Option<Timestamp>,
     annotations: BTreeMap<String, String>,
     labels: BTreeMap<String, String>,
 }
@@ -172,5 +174,6 @@ fn enabled_pod(object: &Object<'_>) -> Option<EnabledPod> {
     let mut dapr_pod = app_configuration::dapr_pod(&key.name, &metadata.annotations)?;
     let uninjected = UninjectedPod::of(metadata.uid, &metadata.annotations, &metadata.labels);
     dapr_pod.is_injected = uninjected.is_none();
+    dapr_pod.created = metadata.creation_timestamp.unwrap_or_default().as_millisecond().try_into().unwrap_or_default();
     Some(EnabledPod { key, dapr_pod, uninjected })
 }

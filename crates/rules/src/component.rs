@@ -13,6 +13,9 @@ use crate::object::Object;
 const ADDRESSES: [&str; 9] =
     ["host", "hosts", "url", "brokers", "address", "addr", "endpoint", "endpoints", "connectionstring"];
 
+/// With `"false"` in this annotation, the operator sends the changes of a Component to all sidecars at once.
+pub const CANARY_ANNOTATION: &str = "dapr.io/canary";
+
 /// What daprd replaces in the value of every setting.
 pub const PLACEHOLDERS: [&str; 4] = ["{appID}", "{namespace}", "{podName}", "{uuid}"];
 

@@ -42,6 +42,7 @@ pub mod sidecar;
 mod size;
 mod usage;
 
+pub use component::CANARY_ANNOTATION;
 pub use finding::{Finding, Position, Reference, is_active};
 pub use inventory::Inventory;
 pub use kind::{DaprKind, Kind};

@@ -320,6 +320,10 @@ async fn changes_made_while_the_operator_was_away_arrive_and_reload_only_whom_th
         };
         let moved = component("state.in-memory", json!([]));
         trial.apply_dapr("Component", "moved", scoped_to("watcher", moved.clone())).await?;
+        trial.apply_dapr("Resiliency", "old", scoped_to("concerned", resiliency("8s"))).await?;
+        for name in ["old", "narrowed"] {
+            trial.apply_dapr("HTTPEndpoint", name, scoped_to("concerned", endpoint(name))).await?;
+        }
         let watcher = trial.deploy(&App::new("watcher").configured("settings")).await?.remove(0);
         let concerned = trial.deploy(&App::new("concerned")).await?.remove(0);
         let all = Watched::with_applications(&trial.access, vec![watcher.clone()]).await?;
@@ -329,7 +333,9 @@ async fn changes_made_while_the_operator_was_away_arrive_and_reload_only_whom_th
         trial.delete_dapr("Component", "old").await?;
         trial.apply_dapr("MCPServer", "tools", mcp_server("one")).await?;
         trial.apply_dapr("WorkflowAccessPolicy", "guard", policy("one")).await?;
-        trial.apply_dapr("Resiliency", "for-concerned", scoped_to("concerned", resiliency("7s"))).await?;
+        trial.delete_dapr("Resiliency", "old").await?;
+        trial.delete_dapr("HTTPEndpoint", "old").await?;
+        trial.apply_dapr("HTTPEndpoint", "narrowed", scoped_to("nobody", endpoint("narrowed"))).await?;
         trial.apply_dapr("Component", "moved", scoped_to("concerned", moved)).await?;
         scale_operator(&trial.access, &trial.cluster, OPERATORS).await?;
         wait_for("the changes arrive", ARRIVES_AFTER_ABSENCE, async || {
@@ -339,13 +345,16 @@ async fn changes_made_while_the_operator_was_away_arrive_and_reload_only_whom_th
             concerned.has("components", "moved").await?;
             watcher.has("mcpServers", "tools").await?;
             watcher.has("workflowAccessPolicies", "guard").await?;
-            concerned.has("resiliencies", "for-concerned").await?;
+            concerned.lacks("resiliencies", "old").await?;
+            concerned.lacks("httpEndpoints", "old").await?;
+            concerned.lacks("httpEndpoints", "narrowed").await?;
             Ok(Some(()))
         })
         .await?;
         all.reconnect(&before).await?;
         holds_for(WATCHED, async || {
-            concerned.reloaded_at_most(1).await?;
+            // daprd logs each of the three events, although they may share one reload.
+            concerned.reloaded_at_most(3).await?;
             all.are_undisturbed().await
         })
         .await
@@ -436,18 +445,19 @@ async fn a_missing_secret_delays_no_other_change_after_a_restart_of_the_operator
     with_namespace("hot-missing", async |trial| {
         trial.apply(shared_secret("one")).await?;
         trial.apply_dapr("Component", "kept", store_with_prefix_from_secret(trial)?).await?;
+        trial.apply_dapr("Component", "old", component("state.in-memory", json!([]))).await?;
         let watcher = trial.deploy(&App::new("watcher")).await?.remove(0);
         watcher.keeps_state("kept").await?;
         trial.cluster.kubectl(&["delete", "secret", "shared", "-n", trial.namespace])?;
         let all = Watched::from_now([watcher.clone()], Watched::STREAMS).await?;
-        // In a rolling update the sidecar may connect twice. It would miss a change in between, because it ignores
-        // lists.
         scale_operator(&trial.access, &trial.cluster, 0).await?;
         let before = all.reconnections().await?;
+        trial.delete_dapr("Component", "old").await?;
+        trial.apply_dapr("Component", "new", component("state.in-memory", json!([]))).await?;
         scale_operator(&trial.access, &trial.cluster, OPERATORS).await?;
         all.reconnect(&before).await?;
-        trial.apply_dapr("Component", "new", component("state.in-memory", json!([]))).await?;
         arrives("a new Component", async || watcher.has("components", "new").await).await?;
+        arrives("a deletion", async || watcher.lacks("components", "old").await).await?;
         holds_for(WATCHED, async || all.are_undisturbed().await).await?;
         let kept = watcher.kept_state("kept").await?;
         ensure!(kept.is_some(), "the sidecar does not find the key, so it lost the prefix");

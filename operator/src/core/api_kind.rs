@@ -25,6 +25,12 @@ pub trait Served: Copy {
     /// value alone causes none, and the sidecar usually gets it at its next start
     /// (docs/compatibility/operator.md#rotated-secrets).
     fn pushes_rotated_secrets(self) -> bool;
+
+    /// Whether the ledger records the changes of this kind, because lists cannot be relied on to bring them. Sidecars
+    /// do not list the remembered kinds again, and the list of a kind with Secrets may be one that they do not apply.
+    fn is_in_ledger(self) -> bool {
+        self.is_remembered() || self.pushes_rotated_secrets()
+    }
 }
 
 impl Served for ApiKind {

@@ -3,12 +3,16 @@
 
 pub mod app_configuration;
 pub mod app_pod;
+pub mod canary;
 pub mod entry;
 pub mod event_queue;
 pub mod index;
+pub mod ledger;
 pub mod object_version;
 pub mod old_versions;
+pub mod revision;
 pub mod secret_fetches;
 pub mod secret_index;
 pub mod sidecar_version;
 pub mod sidecars;
+pub mod trial;

@@ -8,4 +8,5 @@ pub mod go_json;
 pub mod object;
 pub mod policy;
 pub mod raw_json;
+pub mod startup;
 pub mod template;

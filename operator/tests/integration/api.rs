@@ -34,11 +34,12 @@ mod evaluators;
 mod policies;
 
 impl Rig {
+    /// Applies a Component whose changes go to all sidecars at once.
     fn component(&self, name: &str, version: u32, scopes: &[&str], secret: &str) {
         let json = json!({
             "metadata": { "name": name, "namespace": "fuse", "resourceVersion": version.to_string() },
             "scopes": scopes,
-            "spec": { "type": "state.redis", "version": "v1", "metadata": [
+            "spec": { "type": "state.redis", "version": "v1", "ignoreErrors": true, "metadata": [
                 { "name": "version", "value": version },
                 { "name": "p", "secretKeyRef": { "name": secret, "key": "k" } }] },
         });
@@ -58,7 +59,7 @@ impl Rig {
 
     fn secret(&self, name: &str, value: Option<&str>) {
         let observed = value.map_or(SecretState::Missing, |value| {
-            SecretState::Data([("k".to_owned(), value.as_bytes().to_vec())].into())
+            SecretState::Data([("k".to_owned(), value.as_bytes().to_vec())].into(), value.into())
         });
         self.store.observe_secrets(&key(name).namespace, vec![(name.to_owned(), observed)]);
     }
@@ -176,7 +177,7 @@ async fn a_running_sidecar_gets_an_undecodable_list_while_a_secret_is_missing() 
     let rig = Rig::start().await;
     let older = json!({
         "metadata": { "name": "older", "namespace": "fuse", "resourceVersion": "1" },
-        "spec": { "type": "state.redis", "version": "v1", "metadata": [
+        "spec": { "type": "state.redis", "version": "v1", "ignoreErrors": true, "metadata": [
             { "name": "p", "secretKeyRef": { "name": "gone", "key": "k" } }] },
     });
     let raw: operator::raw_object::RawObject = serde_json::from_value(older).unwrap();
@@ -309,7 +310,7 @@ async fn the_list_of_sidecars_shows_which_are_connected_and_which_are_behind() {
 
     let app = AppIdentity { namespace: key("a").namespace, app_id: identity::AppId::parse("slow").unwrap() };
     let slow = Caller::new(app, None);
-    rig.store.list(ApiKind::HttpEndpoint, &slow, Phase::Start).await.unwrap();
+    rig.store.list(ApiKind::HttpEndpoint, &slow, 0, Phase::Start).await.unwrap();
     let _unread = rig.store.subscribe(ApiKind::Component, slow, 7);
     rig.component("b", 1, &["slow"], "");
     rig.component("c", 1, &["slow"], "");

@@ -86,7 +86,7 @@ impl Rig {
     async fn values(&self, namespace: &str) -> Vec<Value> {
         let app = AppIdentity { namespace: Namespace::parse(namespace).unwrap(), app_id: AppId::parse("app").unwrap() };
         let caller = Caller::new(app, None);
-        let versions = self.store.list(ApiKind::Component, &caller, Phase::Start).await.unwrap();
+        let versions = self.store.list(ApiKind::Component, &caller, 0, Phase::Start).await.unwrap();
         let value =
             |json: &[u8]| serde_json::from_slice::<Value>(json).unwrap()["spec"]["metadata"][0]["value"].clone();
         versions.iter().map(|version| value(&version.json)).collect()

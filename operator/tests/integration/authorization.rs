@@ -21,7 +21,8 @@ async fn rig_with_objects() -> Rig {
     let rig = Rig::synced().await;
     for kind in ApiKind::ALL {
         for namespace in ["fuse", "other"] {
-            rig.apply(kind, &format!(r#"{{"metadata":{{"name":"x","namespace":"{namespace}"}},"spec":{{}}}}"#));
+            let metadata = json!({ "name": "x", "namespace": namespace, "annotations": { "dapr.io/canary": "false" } });
+            rig.apply(kind, &json!({ "metadata": metadata, "spec": {} }).to_string());
         }
     }
     rig.pod("app-0", "app", "x");
@@ -179,6 +180,7 @@ fn apply_for(rig: &Rig, app: &str, name: &str, version: u32) {
     for kind in ApiKind::ALL {
         let metadata = json!({ "name": name, "namespace": "fuse", "resourceVersion": version.to_string() });
         let mut object = json!({ "metadata": metadata, "spec": {} });
+        object["metadata"]["annotations"] = json!({ "dapr.io/canary": "false" });
         if kind != ApiKind::Configuration {
             object["scopes"] = json!([app]);
         }
@@ -186,11 +188,19 @@ fn apply_for(rig: &Rig, app: &str, name: &str, version: u32) {
     }
 }
 
-/// Opens a stream of `fuse`. The future returns the object of its first event.
+/// Opens a stream of `fuse`. The future returns the object of its first event that has more than a name.
 macro_rules! opened {
     ($sidecar:ident.$method:ident($request:ident).$field:ident) => {{
         let mut stream = $sidecar.$method(pb::$request { namespace: "fuse".into() }).await.unwrap().into_inner();
-        (stringify!($method), async move { stream.message().await.unwrap().unwrap().$field }.boxed())
+        let first = async move {
+            loop {
+                let json = stream.message().await.unwrap().unwrap().$field;
+                if serde_json::from_slice::<Value>(&json).unwrap()["metadata"]["resourceVersion"].is_string() {
+                    return json;
+                }
+            }
+        };
+        (stringify!($method), first.boxed())
     }};
 }
 

@@ -18,6 +18,7 @@ mod services;
 mod sidecar_state;
 mod sim;
 mod support;
+mod trials;
 mod uninjected_pods;
 mod watchdog;
 mod webhook;

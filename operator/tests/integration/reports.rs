@@ -26,7 +26,7 @@ async fn a_secret_that_cannot_be_read_is_reported_on_the_object_until_it_is_foun
     rig.observe("valkey", SecretState::Refused("forbidden".to_owned())).await;
     let message = rig.event("SecretRefused", "orders").await;
     assert!(message.contains("forbidden"), "{message}");
-    rig.observe("valkey", SecretState::Data([("password".to_owned(), b"hidden".to_vec())].into())).await;
+    rig.observe("valkey", SecretState::Data([("password".to_owned(), b"hidden".to_vec())].into(), "1".into())).await;
     rig.event("Resolved", "orders").await;
     assert!(rig.exposes("dapr_operator_secrets_unresolved_total{kind=\"Component\"} 2"));
     rig.running.end().await;

@@ -2,12 +2,13 @@
 //! to it; and an operator's index that serves them while objects, Secrets, pods and connections change.
 
 mod daprd;
+mod trials;
 mod truth;
 mod world;
 
 use std::collections::BTreeMap;
 
-use daprd::Release;
+use daprd::{Release, WRONG_HOST};
 use operator::core::api_kind::ApiKind;
 use proptest::prelude::*;
 use proptest::strategy::ValueTree;
@@ -93,6 +94,9 @@ enum Step {
     Notice {
         at: usize,
     },
+    ReadLedgers {
+        operator: usize,
+    },
     Pass {
         seconds: u64,
     },
@@ -115,6 +119,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
         1 => (operator.clone(), kind.clone()).prop_map(|(operator, kind)| Step::List { operator, kind }),
         3 => operator.clone().prop_map(|operator| Step::ListAll { operator }),
         10 => (operator.clone(), kind.clone()).prop_map(|(operator, kind)| Step::Watch { operator, kind }),
+        2 => operator.clone().prop_map(|operator| Step::ReadLedgers { operator }),
         6 => (operator, 0..9_usize, 0..4_u8).prop_map(|(operator, which, late)| Step::Answer { operator, which, late: late == 0 }),
         6 => (0..9_usize).prop_map(|at| Step::Settle { at }),
         20 => (0..9_usize, 0..9_usize).prop_map(|(at, which)| Step::Call { at, which }),
@@ -129,6 +134,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 }
 
 fn play(world: &mut World, step: &Step) {
+    world.tick();
     match *step {
         Step::Store { kind, namespace, name, spec, secret, elsewhere, scopes, label, bad } => {
             let kind = ApiKind::ALL[kind];
@@ -143,11 +149,13 @@ fn play(world: &mut World, step: &Step) {
                 .map(|name| ((*name).to_owned(), if secret == 1 { "k2" } else { "k1" }.to_owned()));
             let scopes =
                 [&[][..], &APPS[..1], &APPS[1..], &APPS[..]][if kind == ApiKind::Configuration { 0 } else { scopes }];
+            // A missing Secret is the fault of neither a change nor the operator, so it ends no sidecar here.
+            let is_required = kind == ApiKind::Component && secret.is_none();
             world.store(Stored {
                 kind,
                 name: CONFIGURATIONS[name].to_owned(),
                 namespace: NAMESPACES[namespace].to_owned(),
-                spec: spec + 1,
+                spec: if bad && is_required { WRONG_HOST.parse().unwrap() } else { spec + 1 },
                 secret,
                 refers_elsewhere: elsewhere,
                 scopes: scopes.iter().map(|app| (*app).to_owned()).collect(),
@@ -155,6 +163,8 @@ fn play(world: &mut World, step: &Step) {
                 is_unreadable: bad && matches!(kind, ApiKind::Configuration | ApiKind::McpServer),
                 version: 0,
                 generation: 0,
+                uid: 0,
+                is_required,
             });
         }
         Step::Delete { kind, namespace, name } => {
@@ -182,6 +192,7 @@ fn play(world: &mut World, step: &Step) {
         Step::Poll { at } => world.poll(at),
         Step::Break { at } => world.break_connection(at),
         Step::Notice { at } => drop(world.notice_break(at)),
+        Step::ReadLedgers { operator } => world.read_ledgers(operator),
         Step::Pass { seconds } => world.pass(seconds),
     }
 }
@@ -261,7 +272,7 @@ fn a_sidecar_that_starts_with_the_last_complete_configuration_reloads_for_the_ne
 
 /// The operator restarts while one Component refers to an invalid name of a Secret and another one was deleted.
 #[test]
-fn a_component_deleted_while_no_operator_ran_stays_as_long_as_polls_are_refused() {
+fn a_component_deleted_while_no_operator_ran_goes_although_polls_are_refused() {
     let steps = [
         object(ApiKind::Component, 1, 0),
         Step::Secret { namespace: 0, name: 0, keys: 1, value: 0 },
@@ -338,12 +349,37 @@ fn an_object_that_was_created_again_while_a_sidecar_of_1_19_was_away_arrives() {
     }
 }
 
+#[test]
+fn a_new_operator_reloads_no_sidecar_for_an_endpoint_that_is_older_than_its_pod() {
+    let kind = ApiKind::HttpEndpoint.index();
+    let steps = [
+        Step::Store {
+            kind,
+            namespace: 1,
+            name: 0,
+            spec: 0,
+            secret: 4,
+            elsewhere: true,
+            scopes: 0,
+            label: 0,
+            bad: false,
+        },
+        Step::ListAll { operator: 0 },
+        Step::Pass { seconds: 5 },
+        Step::Start { release: 3, namespace: 1, app: 0, configuration: 2 },
+        Step::Settle { at: 4 },
+        Step::Restart { operator: 0 },
+    ];
+    assert_eq!(violations(Fault::None, &steps), Vec::<String>::new());
+    assert_ne!(violations(Fault::RepeatsEverything, &steps), Vec::<String>::new());
+}
+
 /// Number of runs by default. They are enough to notice each [`Fault`].
 const RUNS: u32 = 96;
 
 #[test]
 fn each_fault_is_noticed() {
-    for fault in [Fault::RepeatsEverything, Fault::DeletesUnreadable, Fault::WaitsForSecrets, Fault::ForgetsSidecars] {
+    for fault in [Fault::DeletesUnreadable, Fault::WaitsForSecrets, Fault::KeepsNoLedger] {
         let mut runner = TestRunner::deterministic();
         let noticed = (1..=RUNS).find(|_| {
             let steps = steps().new_tree(&mut runner).unwrap().current();

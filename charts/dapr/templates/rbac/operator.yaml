@@ -56,6 +56,11 @@ rules:
 - apiGroups: ["coordination.k8s.io"]
   resources: ["leases"]
   verbs: ["create"]
+# Its replicas share the last change of each resource.
+- apiGroups: [""]
+  resources: ["configmaps"]
+  verbs: ["get", "list", "watch", "patch"]
+  resourceNames: ["dapr-operator-ledger"]
 {{- if $roots }}
 # Before it evicts a pod that lacks the current root, it reads when the old one ends.
 - apiGroups: [""]

@@ -267,7 +267,7 @@
   why: one Lease is read and written, and never watched
 - object: Role/dapr-operator
   path: /rules//configmaps/*
-  why: leadership is a Lease
+  why: leadership is a Lease, and the replicas share a ledger
 - object: Role/dapr-sentry
   path: /rules//secrets/dapr-trust-bundle/delete
   why: sentry never deletes the certificate authority
@@ -320,6 +320,8 @@
 - object: "*/dapr-trust-bundle"
   path: /metadata/annotations*
   why: neither Helm nor Argo CD may delete the certificate authority
+- object: ConfigMap/dapr-operator-ledger
+  why: the operator's replicas share the last change of each resource
 - object: ConfigMap/dapr-chart-warnings
   why: Helm prints no notes of a subchart, so `kubectl dapr check` shows their warnings
 - object: ClusterRole*/dapr-injector

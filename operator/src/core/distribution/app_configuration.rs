@@ -19,6 +19,8 @@ pub struct DaprPod {
     pub has_components: bool,
     /// False if the pod asked for a sidecar and the injector added none.
     pub is_injected: bool,
+    /// When the pod was created, in milliseconds since 1970; 0 if that is not known.
+    pub created: u64,
 }
 
 impl DaprPod {
@@ -43,6 +45,7 @@ pub fn dapr_pod(pod: &str, annotations: &BTreeMap<String, String>) -> Option<Dap
         configuration: get("dapr.io/config").and_then(first_name).map(ToOwned::to_owned),
         has_components: get(COMPONENTS.key).is_some(),
         is_injected: true,
+        created: 0,
     })
 }
 
@@ -118,6 +121,11 @@ impl AppConfigurations {
     pub fn is_named(&self, app: &AppId, configuration: &str) -> bool {
         let mut named = self.apps.get(app.as_str()).into_iter().flat_map(BTreeMap::keys).flatten();
         named.any(|name| name == configuration)
+    }
+
+    /// When the app's oldest pod was created, in milliseconds since 1970.
+    pub fn oldest(&self, app: &AppId) -> Option<u64> {
+        self.pods.values().filter(|pod| pod.app_id == app.as_str()).map(|pod| pod.created).min()
     }
 
     /// Number of the app's pods.

@@ -1,12 +1,14 @@
-//! Reads facts about a sidecar from the full JSON of its pod: image tag, flags, IP addresses and readiness. The
+//! Reads facts about a sidecar from the full JSON of its pod: image tag, flags, IP addresses and state. The
 //! operator's watch of pods delivers only their metadata, so callers fetch the full pod when they need these facts.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
+use k8s_openapi::jiff::Timestamp;
 use rules::sidecar::annotations::{CONFIG, ENABLED};
 use rules::sidecar::pod::SIDECAR_NAME;
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 
 use super::app_configuration::{DaprPod, dapr_pod};
 use super::sidecar_version::SidecarVersion;
@@ -21,6 +23,28 @@ pub struct AppPod {
     /// Tag of the sidecar's image.
     pub tag: Option<String>,
     pub life: Life,
+    pub is_deleted: bool,
+    pub runs_sidecar: bool,
+    pub has_ready_sidecar: bool,
+    /// The last exit of the sidecar.
+    pub exit: Option<Box<Exit>>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Exit {
+    pub exit_code: i32,
+    reason: Option<String>,
+    pub finished_at: Option<Timestamp>,
+}
+
+impl std::fmt::Display for Exit {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self.reason.as_deref() {
+            Some("OOMKilled") => f.write_str("ran out of memory"),
+            _ => write!(f, "exited with {}", self.exit_code),
+        }
+    }
 }
 
 /// The uid and readiness of a pod. A sidecar that has lost its connection to placement counts as stranded only while
@@ -99,10 +123,28 @@ impl Container {
 }
 
 #[derive(Default, Deserialize)]
+#[serde(rename_all = "camelCase")]
 struct Status {
+    container_statuses: Option<Vec<ContainerStatus>>,
+    init_container_statuses: Option<Vec<ContainerStatus>>,
     #[serde(default, rename = "podIPs")]
     addresses: Vec<Address>,
     conditions: Option<Vec<Condition>>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct ContainerStatus {
+    name: String,
+    ready: bool,
+    state: ContainerState,
+    last_state: ContainerState,
+}
+
+#[derive(Default, Deserialize)]
+struct ContainerState {
+    running: Option<IgnoredAny>,
+    terminated: Option<Exit>,
 }
 
 #[derive(Default, Deserialize)]
@@ -123,6 +165,12 @@ impl AppPod {
         address.is_some_and(|address| self.addresses.contains(&address))
     }
 
+    /// Whether the sidecar is daprd 1.18.0 or 1.18.1, which ignore every change of an actor state store.
+    pub fn keeps_its_actor_store(&self) -> bool {
+        let version = self.tag.as_deref().and_then(|tag| tag.trim_start_matches('v').split('-').next());
+        matches!(version, Some("1.18.0" | "1.18.1"))
+    }
+
     /// Parses the JSON of a pod. Returns `None` if that fails, or if the pod neither enables Dapr nor runs `daprd`.
     ///
     /// A `--config` flag of `daprd` is trusted like the annotation `dapr.io/config`, because the same author writes
@@ -139,8 +187,15 @@ impl AppPod {
         let tag = sidecar.and_then(|sidecar| literals::pod::image_tag(&sidecar.image));
         let is_ready = status.conditions.iter().flatten().any(|it| it.r#type == "Ready" && it.status == "True");
         let life = Life { uid: metadata.uid, is_ready: is_ready && metadata.deletion_timestamp.is_none() };
+        let mut states = status.container_statuses.into_iter().chain(status.init_container_statuses).flatten();
+        let ContainerStatus { ready, state, last_state, .. } =
+            states.find(|it| sidecar.is_some_and(|sidecar| sidecar.name == it.name)).unwrap_or_default();
         Some(Self {
             life,
+            is_deleted: metadata.deletion_timestamp.is_some(),
+            runs_sidecar: state.running.is_some(),
+            has_ready_sidecar: ready,
+            exit: state.terminated.or(last_state.terminated).map(Box::new),
             dapr_pod: dapr_pod(&metadata.name, &metadata.annotations)?,
             name: metadata.name,
             addresses: status.addresses.iter().map(|address| address.ip).collect(),

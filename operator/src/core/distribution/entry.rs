@@ -11,6 +11,7 @@ use identity::AppId;
 
 use super::object_version::ObjectVersion;
 use super::old_versions::{self, Memory};
+use super::revision::Revision;
 use crate::core::Uptime;
 use crate::core::api_kind::{ApiKind, Served as _};
 use crate::core::encoding::object::{Object, Unreadable};
@@ -63,6 +64,8 @@ pub struct Entry {
     pub object: Arc<Object>,
     pub state: State,
     pub announced: Announced,
+    /// The revision for the ledger. That of a Component changes only once its Secrets are resolved.
+    pub revision: Revision,
     /// Why the currently stored version cannot be parsed, if it cannot.
     unreadable: Option<Arc<str>>,
     /// A reference to a Secret that has no current value, if there is one.
@@ -103,6 +106,7 @@ impl Entry {
         let object = counted(object, memory);
         Self {
             announced: if is_older { Announced::ByOthers(Arc::clone(&object)) } else { Announced::Never },
+            revision: Revision::new(&object.uid, 0, []),
             resource_version: object.resource_version.clone(),
             object,
             state: State::Waiting,

@@ -3,7 +3,8 @@
 //! The index is a state machine. Changes from the API server and from sidecars go in, and [`Effects`] come out, such as
 //! events for the sidecars' update streams. Invariants:
 //!
-//! - A sidecar receives an event only if its app is in the object's scopes, or has just left them.
+//! - A sidecar receives an event only if its app is in the object's scopes, or has just left them. Of other objects
+//!   it receives at most a deletion with nothing but the name.
 //! - Only a deletion removes an object. A missing Secret, an object that can no longer be read and the end of a watch
 //!   do not.
 //! - A change of metadata alone sends no event. A version is sent again only if the sidecar may lack it.
@@ -13,9 +14,12 @@
 
 mod delivery;
 mod effects;
+mod lists;
+mod missed;
 mod objects;
 mod queries;
 pub mod receipts;
+mod trials;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -25,9 +29,11 @@ use identity::Namespace;
 
 use self::objects::Objects;
 use super::app_configuration::{AppConfigurations, DaprPod};
+use super::ledger::Ledger;
 use super::object_version::{Event, ObjectVersion};
 use super::secret_index::SecretState;
 use super::sidecars::{SidecarId, Sidecars, StreamId};
+use super::trial::Trial;
 use crate::core::Uptime;
 use crate::core::api_kind::{ApiKind, Served as _};
 use crate::core::encoding::object::{AppIdentity, ObjectKey};
@@ -53,6 +59,13 @@ impl Caller {
     }
 }
 
+/// A sidecar with the number of one of its connections, which tells it from others at the same address.
+#[derive(Debug, Clone, Copy)]
+pub struct Client<'a> {
+    pub id: &'a SidecarId,
+    pub connection: u64,
+}
+
 /// Whether the calling sidecar is starting or already running. It treats the same list differently in each phase.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Phase {
@@ -72,6 +85,8 @@ pub enum Listing {
     /// No list is safe to send. This process has never resolved all Secrets of this object, so it does not know which
     /// version the running sidecar has. Any list could make the sidecar replace or close the object.
     Unresolved(ObjectKey),
+    /// No list is safe to send, because a change of this Component is on trial, and the sidecar may or may not have it.
+    OnTrial(ObjectKey),
 }
 
 /// The result of a sidecar's request for one object.
@@ -107,15 +122,20 @@ pub struct Index {
     pods: AppConfigurations,
     pods_synced: bool,
     sidecars: Sidecars,
+    ledger: Ledger,
+    /// The Components whose newest version has not passed its trial, by name.
+    trials: BTreeMap<Arc<str>, Trial>,
 }
 
 impl Index {
-    pub fn new(synced: Synced) -> Self {
+    pub fn new(synced: Synced, ledger: Ledger) -> Self {
         Self {
             objects: Objects::new(synced.kinds),
             pods: AppConfigurations::default(),
             pods_synced: synced.pods,
             sidecars: Sidecars::default(),
+            ledger,
+            trials: BTreeMap::new(),
         }
     }
 
@@ -144,6 +164,7 @@ impl Index {
             let change = self.objects.set(kind, stored, &mut effects);
             self.deliver(kind, change, &mut effects);
         }
+        self.note_deletions(kind, now);
         if self.objects.mark_synced(kind) {
             self.catch_up_all(kind, &mut effects);
             effects.wakes.insert(kind);
@@ -198,7 +219,13 @@ impl Index {
         if !was_connected {
             self.mark_unknown(kind, id);
         }
+        // Beside an open stream, the list may have been that of another sidecar with the same address.
+        let listed = self.sidecars.get(id).and_then(|sidecar| sidecar.timeline(kind).first_list());
+        self.doubt_recent(kind, id, listed.filter(|_| !was_connected), &mut effects);
         self.catch_up(kind, id, &mut effects);
+        if kind == ApiKind::Resiliency {
+            self.choose_canaries(&mut effects);
+        }
         effects
     }
 
@@ -207,6 +234,9 @@ impl Index {
         let mut effects = Effects::at(now);
         self.record_received(kind, id);
         self.sidecars.close(id, kind, stream, now);
+        for trial in self.trials.values_mut().filter(|_| kind == ApiKind::Component) {
+            trial.disconnect(stream.connection, now);
+        }
         self.catch_up(kind, id, &mut effects);
         effects
     }
@@ -233,8 +263,11 @@ impl Index {
         effects
     }
 
-    /// Frees the memory of deleted objects that no sidecar needs any more.
+    /// Frees the memory of deleted objects that no sidecar needs any more, and keeps the ledger up to date.
     pub fn forget_deleted(&mut self, now: Uptime) {
+        self.forget_closed();
+        self.renew_waiting(now);
+        self.ledger.expire(now);
         let objects = &self.objects;
         self.sidecars.forget_deleted(now, |kind, name| objects.entries(kind).contains_key(name));
     }
@@ -255,7 +288,7 @@ impl Index {
     }
 
     pub fn is_empty(&self) -> bool {
-        self.objects.is_empty() && self.pods.is_empty() && self.sidecars.is_empty()
+        self.objects.is_empty() && self.pods.is_empty() && self.sidecars.is_empty() && self.ledger.is_empty()
     }
 
     /// Whether the initial lists that are needed to serve `kind` have arrived. Configurations also need that of the

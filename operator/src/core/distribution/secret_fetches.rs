@@ -381,7 +381,7 @@ impl SecretFetches {
         self.actions.push(Action::Count(verdict.outcome()));
         let pause = |longest: Duration| longest.mul_f64(1.0 - fraction / 2.0);
         let (state, version) = match verdict {
-            Verdict::Found { data, version } => (SecretState::Data(data), Some(version)),
+            Verdict::Found { data, version } => (SecretState::Data(data, version.clone()), Some(version)),
             Verdict::Missing => (SecretState::Missing, None),
             Verdict::Refused(reason) => (SecretState::Refused(reason), None),
             Verdict::Retry { after, reason } => {
@@ -414,7 +414,7 @@ impl SecretFetches {
     fn set_state(&mut self, secret: &ObjectKey, state: SecretState) {
         let Some(entry) = self.entries.get_mut(secret) else { return };
         let (status, reason) = match &state {
-            SecretState::Data(_) => (SecretStatus::Found, String::new()),
+            SecretState::Data(..) => (SecretStatus::Found, String::new()),
             SecretState::Missing => (SecretStatus::Missing, String::new()),
             SecretState::Refused(reason) => (SecretStatus::Refused, reason.clone()),
             SecretState::Late => (SecretStatus::Late, entry.last_failure.clone()),

@@ -20,7 +20,8 @@ pub type Referrer = (ApiKind, Arc<str>);
 /// The result of fetching a Secret.
 #[derive(Clone, PartialEq, Eq)]
 pub enum SecretState {
-    Data(SecretData),
+    /// Contains the data and the Secret's `resourceVersion`.
+    Data(SecretData, String),
     Missing,
     /// The operator may not read the Secret, or its name is invalid. Contains the reason.
     Refused(String),
@@ -31,7 +32,7 @@ pub enum SecretState {
 impl fmt::Debug for SecretState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Data(_) => f.write_str("Data(…)"),
+            Self::Data(..) => f.write_str("Data(…)"),
             Self::Missing => f.write_str("Missing"),
             Self::Refused(reason) => f.debug_tuple("Refused").field(reason).finish(),
             Self::Late => f.write_str("Late"),
@@ -67,6 +68,8 @@ enum Key {
 #[derive(Default)]
 struct ReferencedSecret {
     fetched: Fetched,
+    /// The `resourceVersion` of the last data.
+    version: String,
     keys: BTreeMap<String, Key>,
     /// Number of objects that refer to each key.
     users: BTreeMap<String, usize>,
@@ -128,7 +131,7 @@ impl SecretIndex {
             return Vec::new();
         };
         let changed = match observed {
-            SecretState::Data(data) => known.set_data(data),
+            SecretState::Data(data, version) => known.set_data(data, version),
             SecretState::Missing => known.set_absence(Absence::Secret),
             SecretState::Refused(reason) => known.set_absence(Absence::Refused(reason.into())),
             // An earlier fetch has had a result, which stays valid while this answer is awaited.
@@ -166,6 +169,11 @@ impl SecretIndex {
         self.names.get(referrer).into_iter().flatten().map(String::as_str)
     }
 
+    /// Name and `resourceVersion` of each Secret that `referrer` refers to.
+    pub fn versions_of(&self, referrer: &Referrer) -> impl Iterator<Item = (&str, &str)> {
+        self.names_of(referrer).filter_map(|name| Some((name, self.by_name.get(name)?.version.as_str())))
+    }
+
     pub fn is_referenced(&self, secret: &str) -> bool {
         self.by_name.contains_key(secret)
     }
@@ -193,9 +201,13 @@ impl ReferencedSecret {
         }
     }
 
-    /// Stores the values of the referenced keys. Returns the keys whose lookup may now give another result.
-    fn set_data(&mut self, mut data: SecretData) -> BTreeSet<String> {
+    /// Stores the values of the referenced keys. Returns the keys whose lookup or version may now be another.
+    fn set_data(&mut self, mut data: SecretData, version: String) -> BTreeSet<String> {
         let mut changed = self.set_fetched(Fetched::Data);
+        if self.version != version {
+            changed.extend(self.keys.keys().cloned());
+            self.version = version;
+        }
         for (name, known) in &mut self.keys {
             let found = match (data.remove(name), &mut *known) {
                 (Some(value), _) => Key::Value { value, is_current: true },
@@ -257,7 +269,8 @@ mod tests {
     }
 
     fn data(pairs: &[(&str, &str)]) -> SecretState {
-        SecretState::Data(pairs.iter().map(|(key, value)| ((*key).to_owned(), value.as_bytes().to_vec())).collect())
+        let data = pairs.iter().map(|(key, value)| ((*key).to_owned(), value.as_bytes().to_vec()));
+        SecretState::Data(data.collect(), String::new())
     }
 
     fn value(value: &str, vanished: Option<Absence>) -> Lookup<'_> {

@@ -50,6 +50,11 @@ impl Sidecars {
         self.sidecars.get_mut(id)
     }
 
+    /// Whether the sidecar has a stream of Components on this connection.
+    pub fn watches(&self, id: &SidecarId, connection: u64) -> bool {
+        self.get(id).is_some_and(|it| it.streams(ApiKind::Component).any(|stream| stream.connection == connection))
+    }
+
     pub fn iter(&self) -> impl Iterator<Item = (&SidecarId, &Sidecar)> {
         self.sidecars.iter()
     }
@@ -150,7 +155,7 @@ mod tests {
             SidecarCopy::Version(version) => version.object.resource_version.clone(),
             SidecarCopy::Uncertain(version) => format!("{}?", version.object.resource_version),
             SidecarCopy::Absent => "-".into(),
-            SidecarCopy::Unknown => "?".into(),
+            SidecarCopy::Unknown | SidecarCopy::Doubted => "?".into(),
         }
     }
 

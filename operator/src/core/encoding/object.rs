@@ -103,7 +103,7 @@ pub struct Object {
     pub template: Template,
     /// Variants of the object for releases of daprd that cannot use `template`. Usually there are none.
     pub forms: Vec<Form>,
-    /// Whether the same version may safely be sent to a sidecar twice. For example, a sidecar resolves references in
+    /// Whether the same version may safely be sent to a sidecar twice. For example, daprd 1.18 resolves references in
     /// its own copy of an HTTPEndpoint, so a repetition looks like a change and restarts it
     /// (docs/compatibility/operator.md#repeating-an-object).
     pub is_repeatable: bool,

@@ -29,6 +29,8 @@ pub enum ObjectProblem {
     /// A sidecar was sent a WorkflowAccessPolicy without the grants that it cannot enforce. `reason` says why the first
     /// of them was removed.
     Withheld { app_id: AppId, version: SidecarVersion, reason: Arc<str> },
+    /// The last change of a Component is held back, because a sidecar has exited after it. Contains the whole message.
+    Held(Arc<str>),
 }
 
 impl ObjectProblem {
@@ -46,6 +48,7 @@ impl ObjectProblem {
             Self::SecretInNewerField(_) => "SecretInNewerField",
             Self::InvalidPolicy(_) => "InvalidPolicy",
             Self::Withheld { .. } => "GrantWithheld",
+            Self::Held(_) => "ChangeHeld",
         }
     }
 
@@ -85,6 +88,7 @@ impl ObjectProblem {
                 "{reason}. daprd 1.19 would skip the whole policy, so such sidecars get only the valid grants within \
                  the limits and deny other calls. Correct or split the policy"
             ),
+            Self::Held(message) => message.to_string(),
             Self::Withheld { app_id, version, reason } => {
                 let cause = if *version == SidecarVersion::Unknown {
                     "The version of the sidecar is unknown: tag the daprd image with its version"

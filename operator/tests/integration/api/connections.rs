@@ -27,7 +27,7 @@ impl Rig {
     fn large_component(&self, version: u32) {
         let json = json!({
             "metadata": { "name": "large", "namespace": "fuse", "resourceVersion": version.to_string() },
-            "spec": { "type": "state.redis", "version": version.to_string(), "metadata": [
+            "spec": { "type": "state.redis", "version": version.to_string(), "ignoreErrors": true, "metadata": [
                 { "name": "large", "value": "x".repeat(1 << 20) }] },
         });
         self.apply(ApiKind::Component, &json.to_string());

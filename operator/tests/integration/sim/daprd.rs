@@ -24,6 +24,9 @@ pub use object::Object;
 /// Attempts of each call at the start. An attempt that takes 5 s fails with `DeadlineExceeded`.
 pub const ATTEMPTS: u32 = 100;
 
+/// A component with this value in a setting does not start.
+pub const WRONG_HOST: &str = "404";
+
 /// A release of daprd.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Release {

@@ -23,13 +23,17 @@ pub struct Stored {
     pub version: u64,
     /// Begins at 1 again when the object is created again.
     pub generation: u32,
+    /// The version with which it was created.
+    pub uid: u64,
+    /// Whether it is a Component that ends a sidecar if it does not start.
+    pub is_required: bool,
 }
 
 impl Stored {
     /// The JSON that the API server returns.
     pub fn json(&self) -> String {
         let metadata = json!({
-            "name": self.name, "namespace": self.namespace, "uid": "u", "resourceVersion": self.version.to_string(),
+            "name": self.name, "namespace": self.namespace, "uid": self.uid.to_string(), "resourceVersion": self.version.to_string(),
             "generation": self.generation, "labels": { "label": self.label.to_string() },
         });
         let mut object = json!({ "metadata": metadata, "spec": self.spec() });
@@ -42,12 +46,16 @@ impl Stored {
         object.to_string()
     }
 
+    fn without_metadata(&self) -> String {
+        Self { label: 0, version: 0, generation: 0, uid: 0, ..self.clone() }.json()
+    }
+
     fn spec(&self) -> Value {
         let value = self.spec.to_string();
         let timeout = if self.is_unreadable { "10" } else { "10s" };
         match self.kind {
             ApiKind::Component => json!({
-                "type": "state.redis", "version": "v1", "ignoreErrors": true,
+                "type": "state.redis", "version": "v1", "ignoreErrors": !self.is_required,
                 "metadata": self.pairs(json!({ "name": "host", "value": value })),
             }),
             ApiKind::Configuration => json!({
@@ -133,7 +141,10 @@ impl Truth {
         self.version += 1;
         object.version = self.version;
         let id = (object.namespace.clone(), object.kind, object.name.clone());
-        object.generation = self.objects.get(&id).map_or(1, |before| before.generation + 1);
+        (object.uid, object.generation) = self.objects.get(&id).map_or((self.version, 1), |before| {
+            let is_same = object.without_metadata() == before.without_metadata();
+            (before.uid, before.generation + u32::from(!is_same))
+        });
         let before = self.readable.get(&id).cloned();
         let json = object.json();
         self.objects.insert(id.clone(), object.clone());
@@ -185,10 +196,7 @@ impl Truth {
 
     fn count(&mut self, id: &Id, before: Option<&Stored>, after: Option<&Stored>) {
         let visible = |object: Option<&Stored>, app: &str| {
-            object.filter(|object| object.is_for(app)).map(|object| {
-                let metadata = Stored { label: 0, version: 0, generation: 0, ..object.clone() };
-                metadata.json()
-            })
+            object.filter(|object| object.is_for(app)).map(Stored::without_metadata)
         };
         for app in &self.apps {
             if visible(before, app) != visible(after, app) {

@@ -17,11 +17,13 @@ use identity::{AppId, Namespace};
 use limits::Limits;
 use operator::core::api_kind::ApiKind;
 use operator::core::distribution::app_configuration;
+use operator::core::distribution::app_pod::AppPod;
 use operator::core::distribution::index::Caller;
 use operator::core::distribution::object_version::Event;
 use operator::core::distribution::sidecars::StreamId;
 use operator::core::encoding::object::AppIdentity;
 use operators::Operator;
+use serde_json::json;
 
 use crate::sim::daprd::{Daprd, Release};
 use crate::sim::truth::{Id, Stored, Truth};
@@ -45,13 +47,17 @@ pub enum Fault {
     DeletesUnreadable,
     /// The operator waits without a limit for a missing Secret.
     WaitsForSecrets,
-    /// The operator forgets the state of a sidecar when the connection ends.
-    ForgetsSidecars,
+    /// The replicas share no ledger.
+    KeepsNoLedger,
+    /// The operator sends every change of a Component to all sidecars at once.
+    TriesNothing,
 }
 
 struct Sidecar {
     daprd: Daprd,
     pod: String,
+    /// When its pod was created.
+    created: Duration,
     namespace: String,
     app: &'static str,
     release: Release,
@@ -103,6 +109,21 @@ impl Sidecar {
         self.streams.values_mut().chain(half_open)
     }
 
+    /// Its pod, as the API server has it.
+    fn pod(&self) -> AppPod {
+        let exited = json!({ "terminated": { "exitCode": 1 } });
+        let state = if self.daprd.has_exited() { exited } else { json!({ "running": {} }) };
+        let pod = json!({
+            "metadata": { "name": self.pod },
+            "spec": { "containers": [{ "name": "daprd" }] },
+            "status": {
+                "podIPs": [{ "ip": self.caller.sidecar.address }],
+                "containerStatuses": [{ "name": "daprd", "ready": !self.daprd.has_exited(), "state": state }],
+            },
+        });
+        AppPod::read(&pod.to_string()).unwrap()
+    }
+
     fn id(&self, kind: ApiKind, name: &str) -> Id {
         (self.namespace.clone(), kind, name.to_owned())
     }
@@ -122,6 +143,12 @@ pub struct World {
     now: Duration,
     operators: Vec<Operator>,
     sidecars: Vec<Sidecar>,
+    /// The ConfigMap with the ledgers, by namespace.
+    ledgers: BTreeMap<String, String>,
+    /// UID and generation of the version of each object that an operator has learnt of last, and when.
+    learnt: BTreeMap<Id, ((u64, u32), Duration)>,
+    /// How many running sidecars of each namespace a Component has ended.
+    pub ended: BTreeMap<String, usize>,
     next: u64,
     pub violations: Vec<String>,
 }
@@ -136,9 +163,12 @@ impl World {
             fault,
             begun: Instant::now(),
             truth: Truth::new(&APPS),
-            now: Duration::from_secs(1),
+            now: Duration::from_secs(10),
             operators: (0..OPERATORS).map(|_| Operator::default()).collect(),
             sidecars: Vec::new(),
+            ledgers: BTreeMap::new(),
+            learnt: BTreeMap::new(),
+            ended: BTreeMap::new(),
             next: 0,
             violations: Vec::new(),
         }
@@ -149,7 +179,17 @@ impl World {
         self.next
     }
 
+    /// No two steps have the same time.
+    pub fn tick(&mut self) {
+        self.now += Duration::from_millis(2);
+    }
+
+    /// Lets time pass, in which the events about Components arrive, as they do on a connection that works.
     pub fn pass(&mut self, seconds: u64) {
+        self.advance_trials();
+        for at in 0..self.sidecars.len() {
+            self.deliver_components(at);
+        }
         let until = self.now + Duration::from_secs(seconds);
         while let Some((at, which, noticed_at)) = self.next_notice().filter(|(.., noticed_at)| *noticed_at <= until) {
             self.now = self.now.max(noticed_at);
@@ -161,6 +201,7 @@ impl World {
                 operator.index(name).forget_deleted(until);
             }
         }
+        self.advance_trials();
     }
 
     /// The next broken connection that an operator must notice: the sidecar, the index in `half_open`, and the latest
@@ -199,6 +240,7 @@ impl World {
         let sidecar = Sidecar {
             daprd: Daprd::new(release, namespace_, app, configuration),
             pod: pod.clone(),
+            created: self.now.saturating_sub(Duration::from_secs(3)),
             namespace: namespace_.to_owned(),
             app,
             release,
@@ -216,6 +258,18 @@ impl World {
         };
         self.sidecars.push(sidecar);
         self.tell_pods(namespace_, &pod);
+    }
+
+    /// The kubelet starts the sidecars again that have exited.
+    pub fn restart_exited(&mut self) {
+        for at in (0..self.sidecars.len()).rev() {
+            let Sidecar { daprd, release, namespace, app, configuration, .. } = &self.sidecars[at];
+            if daprd.has_exited() {
+                let (release, namespace, app, configuration) = (*release, namespace.clone(), *app, *configuration);
+                self.stop_sidecar(at);
+                self.start_sidecar(release, &namespace, app, configuration);
+            }
+        }
     }
 
     fn dapr_pods(&self, namespace: &str) -> BTreeMap<String, app_configuration::DaprPod> {
@@ -252,7 +306,9 @@ fn dapr_pod(sidecar: &Sidecar) -> Option<app_configuration::DaprPod> {
     if let Some(configuration) = sidecar.configuration {
         annotations.insert("dapr.io/config".to_owned(), configuration.to_owned());
     }
-    app_configuration::dapr_pod(&sidecar.pod, &annotations)
+    let mut pod = app_configuration::dapr_pod(&sidecar.pod, &annotations)?;
+    pod.created = sidecar.created.as_millis().try_into().unwrap();
+    Some(pod)
 }
 
 fn text(json: &[u8]) -> String {

@@ -20,16 +20,20 @@ use crate::core::distribution::sidecars::{SidecarCopy, SidecarId};
 impl Index {
     /// Turns the change of an object, if there is one, into events in `effects`.
     pub(super) fn deliver(&mut self, kind: ApiKind, change: Option<ObjectChange>, effects: &mut Effects) {
-        let Some(ObjectChange { name, transition, ends_unresolved, was_unreadable }) = change else {
+        let Some(change) = change else {
             return;
         };
+        self.note_change(kind, &change, effects.now);
+        let (name, ends_unresolved) = (Arc::clone(&change.name), change.ends_unresolved);
+        let was_withheld = change.was_unreadable || ends_unresolved;
+        let transition = if kind == ApiKind::Component { self.try_first(change, effects) } else { change.transition };
         if ends_unresolved {
             self.sidecars.forget_unresolved(kind, &name);
         }
         if let Some(transition) = transition {
             self.announce(kind, &name, &transition, effects);
         }
-        if was_unreadable {
+        if was_withheld {
             self.send_again(kind, &name, effects);
         }
     }
@@ -60,8 +64,8 @@ impl Index {
         }
     }
 
-    /// Brings connected sidecars up to date on an object of a remembered kind that has become readable again. While it
-    /// was unreadable, it was not repeated to sidecars with an unknown copy, so some may have missed its last change.
+    /// Brings connected sidecars up to date on an object of a remembered kind that has become readable again, or has
+    /// got its Secrets. Until then it was not repeated, so some sidecars may have missed its last change.
     fn send_again(&mut self, kind: ApiKind, name: &Arc<str>, effects: &mut Effects) {
         for id in self.connected(kind).into_iter().filter(|_| kind.is_remembered()) {
             self.send_difference(kind, &id, name, effects);
@@ -133,11 +137,12 @@ impl Index {
         effects
     }
 
-    /// Runs `mark_unknown` and `catch_up` for every sidecar, after the operator's first list from the API server.
+    /// Sends every sidecar what it may have missed, after the operator's first list from the API server.
     pub(super) fn catch_up_all(&mut self, kind: ApiKind, effects: &mut Effects) {
         let ids: Vec<SidecarId> = self.sidecars.iter().map(|(id, _)| id.clone()).collect();
         for id in ids {
             self.mark_unknown(kind, &id);
+            self.doubt_recent(kind, &id, None, effects);
             self.catch_up(kind, &id, effects);
         }
     }
@@ -174,7 +179,7 @@ impl Index {
 
     /// The event that brings the sidecar up to date on one object of a remembered kind. `None` if it needs none, or if
     /// none can safely be sent.
-    fn difference(&self, kind: ApiKind, id: &SidecarId, name: &str) -> Option<(Change, Arc<ObjectVersion>)> {
+    pub(super) fn difference(&self, kind: ApiKind, id: &SidecarId, name: &str) -> Option<(Change, Arc<ObjectVersion>)> {
         if kind == ApiKind::Configuration && self.configuration_of(id) != Some(name) {
             return None;
         }
@@ -184,6 +189,7 @@ impl Index {
         let Some(entry) = in_scope else {
             return match copy {
                 SidecarCopy::Version(old) | SidecarCopy::Uncertain(old) => Some((Change::Deleted, old)),
+                SidecarCopy::Doubted => Some((Change::Deleted, self.ledger.nameplate(kind, name)?)),
                 SidecarCopy::Absent | SidecarCopy::Unknown => None,
             };
         };
@@ -194,11 +200,11 @@ impl Index {
         let change = match copy {
             SidecarCopy::Version(old) if old.object.has_same_spec(&whole.object) => return None,
             SidecarCopy::Version(_) | SidecarCopy::Uncertain(_) => Change::Updated,
-            SidecarCopy::Absent => Change::Created,
             // An unreadable object is not repeated, because replicas serve different forms of it: the last good one, or
             // one without the unreadable fields.
-            SidecarCopy::Unknown if whole.object.is_repeatable && !entry.is_unreadable() => Change::Created,
-            SidecarCopy::Unknown => return None,
+            SidecarCopy::Unknown | SidecarCopy::Doubted if entry.is_unreadable() => return None,
+            SidecarCopy::Unknown if !whole.object.is_repeatable => return None,
+            SidecarCopy::Absent | SidecarCopy::Unknown | SidecarCopy::Doubted => Change::Created,
         };
         Some((change, Arc::clone(whole)))
     }
@@ -212,7 +218,7 @@ impl Transition {
 
     /// The event for an app, if it needs one. The type depends on whether the app was in scope before, and whether it
     /// is now.
-    fn for_app(&self, app: &AppId) -> Option<(Change, &Arc<ObjectVersion>)> {
+    pub(super) fn for_app(&self, app: &AppId) -> Option<(Change, &Arc<ObjectVersion>)> {
         let old = self.had_by(app);
         let new = self.new.as_ref().filter(|version| version.scopes.include(app));
         match (old, new) {

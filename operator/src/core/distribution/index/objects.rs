@@ -7,9 +7,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::effects::Effects;
+use crate::core::Uptime;
 use crate::core::api_kind::ApiKind;
 use crate::core::distribution::entry::{Entry, Reading, State, Transition};
+use crate::core::distribution::object_version::ObjectVersion;
 use crate::core::distribution::old_versions::Memory;
+use crate::core::distribution::revision::Revision;
 use crate::core::distribution::secret_index::{Referrer, SecretIndex, SecretState};
 use crate::core::encoding::object::ObjectKey;
 use crate::core::reporting::object_problem::{ObjectProblem, ProblemReport};
@@ -29,6 +32,10 @@ pub struct Stored {
 pub struct ObjectChange {
     pub name: Arc<str>,
     pub transition: Option<Transition>,
+    /// The version that this process had announced before the change.
+    pub before: Option<Arc<ObjectVersion>>,
+    /// The revision before the change.
+    pub revision: Revision,
     /// Whether the object has just become fully resolved, or was deleted. The index can then forget which sidecars
     /// started with an unresolved version of it.
     pub ends_unresolved: bool,
@@ -63,6 +70,11 @@ impl Objects {
 
     pub fn entries(&self, kind: ApiKind) -> &BTreeMap<Arc<str>, Entry> {
         &self.kinds[kind.index()].entries
+    }
+
+    /// Whether the API server has the object, be it readable or not.
+    pub fn exists(&self, kind: ApiKind, name: &str) -> bool {
+        self.entries(kind).contains_key(name) || self.kinds[kind.index()].unreadable.contains_key(name)
     }
 
     pub fn is_synced(&self, kind: ApiKind) -> bool {
@@ -163,7 +175,9 @@ impl Objects {
         if entry.state == State::Waiting {
             effects.wakes.insert(kind);
         }
-        Some(ObjectChange { name, transition: Some(entry.delete()), ends_unresolved: true, was_unreadable: false })
+        let (before, revision) = (entry.announced_version().cloned(), entry.revision.clone());
+        let transition = Some(entry.delete());
+        Some(ObjectChange { name, transition, before, revision, ends_unresolved: true, was_unreadable: false })
     }
 
     /// Registers the Secrets that the object now refers to, and releases those that it no longer does.
@@ -205,8 +219,14 @@ impl Objects {
         let secrets = &self.secrets;
         let (name, entry) = get_entry(&mut self.kinds[kind.index()].entries, name)?;
         let (was_waiting, was_complete) = (entry.state == State::Waiting, entry.is_complete());
+        let (before, revision) = (entry.announced_version().cloned(), entry.revision.clone());
         let rendered = entry.object.template.render(|secret, key| secrets.look_up(secret, key));
         let transition = entry.set_rendered(kind, rendered);
+        if kind != ApiKind::Component || entry.is_complete() {
+            let referrer = (kind, Arc::clone(&name));
+            let versions = secrets.versions_of(&referrer).filter(|_| kind == ApiKind::Component);
+            entry.revision = Revision::new(&entry.object.uid, entry.object.generation, versions);
+        }
         if transition.as_ref().is_some_and(|transition| !transition.withdraws_only) {
             entry.changed_at = effects.now;
         }
@@ -215,7 +235,14 @@ impl Objects {
         }
         effects.reports.extend(entry.report(kind, effects.now));
         let ends_unresolved = !was_complete && entry.is_complete();
-        Some(ObjectChange { name, transition, ends_unresolved, was_unreadable: false })
+        Some(ObjectChange { name, transition, before, revision, ends_unresolved, was_unreadable: false })
+    }
+
+    /// Records that the object's current version has been published to the streams just now.
+    pub fn mark_changed(&mut self, kind: ApiKind, name: &str, now: Uptime) {
+        if let Some(entry) = self.kinds[kind.index()].entries.get_mut(name) {
+            entry.changed_at = now;
+        }
     }
 }
 

@@ -1,4 +1,4 @@
-//! The read side of a namespace's index: answers to the list and get calls of sidecars, and figures for metrics and
+//! The read side of a namespace's index: answers to the get calls of sidecars, and figures for metrics and
 //! status.
 //!
 //! "Until the pods are listed" means until the operator's initial list of pods has arrived from the API server.
@@ -7,9 +7,9 @@ use std::sync::Arc;
 
 use identity::AppId;
 
-use super::{Found, Index, Listing, Phase};
+use super::{Found, Index};
 use crate::core::Uptime;
-use crate::core::api_kind::{ApiKind, Served as _};
+use crate::core::api_kind::ApiKind;
 use crate::core::distribution::app_configuration::{Assignment, DaprPod};
 use crate::core::distribution::entry::State;
 use crate::core::distribution::object_version::ObjectVersion;
@@ -19,54 +19,6 @@ use crate::core::encoding::object::Object;
 use crate::core::reporting::object_problem::ObjectProblem;
 
 impl Index {
-    /// Answers a sidecar's list call, and records what the sidecar was given.
-    ///
-    /// A starting sidecar also gets objects whose Secrets are missing. A running one gets such an object in the version
-    /// that it already has, so that it does not reload the object without its values. If that version is unknown, the
-    /// result is [`Listing::Unresolved`].
-    pub fn list(&mut self, kind: ApiKind, id: &SidecarId, phase: Phase, now: Uptime) -> Listing {
-        if !self.objects.is_synced(kind) {
-            return Listing::Waiting;
-        }
-        let sidecar = self.sidecars.get(id);
-        let (mut shown, mut unresolved) = (Vec::new(), Vec::new());
-        for (name, entry) in self.objects.entries(kind).iter().filter(|(_, entry)| entry.is_for(&id.app_id)) {
-            let partial = match &entry.state {
-                State::Whole(version) if entry.is_complete() => {
-                    shown.push(Arc::clone(version));
-                    continue;
-                }
-                State::Waiting => return Listing::Waiting,
-                State::Refused(_) => continue,
-                State::Whole(version) | State::Partial(version) => version,
-            };
-            let had_it_so = sidecar.is_some_and(|sidecar| sidecar.has_unresolved(kind, name));
-            match (phase, entry.announced_to(&id.app_id)) {
-                (Phase::Start, _) => {
-                    unresolved.push(Arc::clone(name));
-                    shown.push(Arc::clone(partial));
-                }
-                (Phase::Running, _) if had_it_so => shown.push(Arc::clone(partial)),
-                (Phase::Running, Some(sent)) => shown.push(Arc::clone(sent)),
-                (Phase::Running, None) if sidecar.is_some_and(|sidecar| sidecar.lacks_unannounced(kind, name)) => {}
-                (Phase::Running, None) => return Listing::Unresolved(entry.object.key.clone()),
-            }
-        }
-        let sidecar = self.sidecars.get_or_add(id, now);
-        if phase == Phase::Start {
-            sidecar.set_unresolved(kind, unresolved);
-            sidecar.timeline_mut(kind).started(now);
-        } else if !kind.is_remembered() {
-            sidecar.timeline_mut(kind).listed(now);
-        }
-        match (kind.is_remembered(), phase) {
-            (true, Phase::Start) => sidecar.receive_first_list(kind, &shown),
-            (true, Phase::Running) => {}
-            (false, _) => sidecar.mark_listed(kind),
-        }
-        Listing::Shown(shown)
-    }
-
     /// Whether a pod of `app` names this Configuration, which allows the app to read it. `None` until the pods are
     /// listed.
     pub fn assignment(&self, app: &AppId, configuration: &str) -> Option<Assignment> {
@@ -118,7 +70,7 @@ impl Index {
     }
 
     pub fn problem(&self, kind: ApiKind, name: &str) -> Option<ObjectProblem> {
-        self.objects.problem(kind, name)
+        self.objects.problem(kind, name).or_else(|| self.held(kind, name))
     }
 
     /// Whether a Secret of the object is being looked up.
@@ -175,6 +127,9 @@ impl Index {
     pub fn lag(&self, kind: ApiKind, id: &SidecarId) -> usize {
         let copy_of = |name: &str| self.sidecars.get(id).map(|sidecar| sidecar.copy_of(kind, name));
         let differences = self.differences(kind, id);
-        differences.iter().filter(|name| copy_of(name) != Some(SidecarCopy::Unknown)).count()
+        differences
+            .iter()
+            .filter(|name| !matches!(copy_of(name), Some(SidecarCopy::Unknown | SidecarCopy::Doubted)))
+            .count()
     }
 }

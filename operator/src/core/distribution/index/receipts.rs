@@ -8,7 +8,9 @@ use super::Index;
 use crate::core::Uptime;
 use crate::core::api_kind::{ApiKind, Served as _};
 use crate::core::distribution::entry::{Entry, State};
+use crate::core::distribution::object_version::ObjectVersion;
 use crate::core::distribution::sidecars::{Sidecar, SidecarCopy, SidecarId};
+use crate::core::distribution::trial::{Running, Stage, Trial};
 
 /// The delivery state of one object to one sidecar, as far as this process knows it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -38,6 +40,9 @@ impl Index {
                 [is_disputed.then_some(Receipt::Withheld { reason: "PodsDisagree", since: None }), None]
             } else if queued.contains(&**name) {
                 [Some(Receipt::Withheld { reason: "Queued", since: Some(entry.changed_at) }), None]
+            } else if let Some(trial) = self.trial(kind, name) {
+                let [sent, behind] = on_trial(trial, entry, sidecar);
+                [sent, problem(entry).or(behind)]
             } else {
                 let [sent, behind] = if kind.is_remembered() {
                     remembered(kind, name, entry, sidecar)
@@ -65,6 +70,21 @@ fn no_stream(entry: &Entry) -> Receipt {
     Receipt::Withheld { reason: "NoStream", since: Some(entry.changed_at) }
 }
 
+/// Like [`remembered`], for a Component whose newest version is on trial.
+fn on_trial(trial: &Trial, entry: &Entry, sidecar: &Sidecar) -> [Option<Receipt>; 2] {
+    let sent = |version: &ObjectVersion, at| Some(Receipt::Sent { generation: version.object.generation, at });
+    let reason = if matches!(trial.stage, Stage::Held(_)) { "ChangeHeld" } else { "OnTrial" };
+    let withheld = Some(Receipt::Withheld { reason, since: Some(entry.changed_at) });
+    match sidecar.streams(ApiKind::Component).find_map(|stream| trial.running.get(&stream.connection)) {
+        Some(Running::Newest) => {
+            [sent(&trial.newest, sidecar.timeline(ApiKind::Component).sent_at(entry.changed_at)), None]
+        }
+        Some(Running::Older(older)) => [sent(older, None), withheld],
+        Some(Running::Nothing) => [None, withheld],
+        Some(Running::Unknown) | None => [Some(Receipt::Unknown), None],
+    }
+}
+
 /// The receipts for a kind of which the index records each sidecar's copy. The first says what the sidecar has. The
 /// second is set if that is not the latest version, and says why.
 fn remembered(kind: ApiKind, name: &str, entry: &Entry, sidecar: &Sidecar) -> [Option<Receipt>; 2] {
@@ -75,7 +95,7 @@ fn remembered(kind: ApiKind, name: &str, entry: &Entry, sidecar: &Sidecar) -> [O
             [Some(Receipt::Sent { generation: version.object.generation, at }), is_behind.then(|| no_stream(entry))]
         }
         SidecarCopy::Absent => [None, Some(no_stream(entry))],
-        SidecarCopy::Unknown | SidecarCopy::Uncertain(_) => [Some(Receipt::Unknown), None],
+        SidecarCopy::Unknown | SidecarCopy::Doubted | SidecarCopy::Uncertain(_) => [Some(Receipt::Unknown), None],
     }
 }
 

@@ -58,7 +58,19 @@ fn configuration(name: &str, version: u32, spec: u32) -> Stored {
 
 fn synced() -> Index {
     let synced = Synced { kinds: [true; ApiKind::ALL.len()], pods: true };
-    Index::new(synced)
+    Index::new(synced, ledger())
+}
+
+fn unsynced() -> Index {
+    Index::new(Synced::default(), ledger())
+}
+
+fn ledger() -> Ledger {
+    Ledger::new(Namespace::parse("fuse").unwrap(), Duration::ZERO, false)
+}
+
+fn client(id: &SidecarId) -> Client<'_> {
+    Client { id, connection: 1 }
 }
 
 fn sidecar(app: &str) -> SidecarId {
@@ -70,7 +82,7 @@ fn stream(number: u64) -> StreamId {
 }
 
 fn data(value: &str) -> SecretState {
-    SecretState::Data(BTreeMap::from([("k".to_owned(), value.as_bytes().to_vec())]))
+    SecretState::Data(BTreeMap::from([("k".to_owned(), value.as_bytes().to_vec())]), value.into())
 }
 
 /// A pod of the app `a` that names this Configuration.
@@ -123,7 +135,7 @@ fn every_row_of_the_event_table_holds() {
 
 #[test]
 fn the_first_list_is_no_news_and_a_relist_is_a_difference() {
-    let mut index = Index::new(Synced::default());
+    let mut index = unsynced();
     index.subscribe(ApiKind::Component, &sidecar("a"), stream(1), NOW);
     let first = index.reset(ApiKind::Component, vec![component("x", 1, &[]), component("y", 1, &[])], NOW);
     assert_eq!(events(&first), []);
@@ -195,14 +207,14 @@ fn a_sidecar_does_not_inherit_the_configuration_of_the_one_before() {
         panic!("it can be read")
     };
     index.configured(&id, "c", Some(&given), NOW);
-    index.list(ApiKind::HttpEndpoint, &id, Phase::Start, NOW);
+    index.list(ApiKind::HttpEndpoint, client(&id), Phase::Start, NOW);
     assert_eq!(events(&index.subscribe(ApiKind::Configuration, &id, stream(1), NOW)), []);
     let changed = index.apply(ApiKind::Configuration, configuration("c", 2, 2), NOW);
     assert_eq!(events(&changed), one(Change::Updated, "c@2"));
     index.unsubscribe(ApiKind::Configuration, &id, stream(1), NOW);
 
     // The next sidecar starts without a Configuration.
-    index.list(ApiKind::HttpEndpoint, &id, Phase::Start, NOW);
+    index.list(ApiKind::HttpEndpoint, client(&id), Phase::Start, NOW);
     assert_eq!(events(&index.subscribe(ApiKind::Configuration, &id, stream(2), NOW)), []);
     assert_eq!(events(&index.apply(ApiKind::Configuration, configuration("c", 3, 3), NOW)), []);
 }

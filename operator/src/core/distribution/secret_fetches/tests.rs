@@ -138,7 +138,7 @@ fn a_secret_without_an_answer_is_late_once_and_found_later() {
     rig.pass(seconds(600));
     assert_eq!(rig.observed.len(), 1);
     rig.answer(&secret, found(&secret, 1));
-    assert!(matches!(rig.observed.last(), Some((_, SecretState::Data(_)))));
+    assert!(matches!(rig.observed.last(), Some((_, SecretState::Data(..)))));
     let reported: Vec<SecretStatus> = rig.lines.iter().map(|line| line.status).collect();
     assert_eq!((reported, rig.fetching.missing()), (vec![SecretStatus::Late, SecretStatus::Found], 0));
 }
@@ -327,7 +327,7 @@ proptest! {
         }
         for secret in wanted.keys() {
             let (_, last) = rig.observed.iter().rfind(|(observed, _)| observed == secret).expect("it was reported");
-            prop_assert!(matches!(last, SecretState::Data(_) | SecretState::Missing), "{secret}");
+            prop_assert!(matches!(last, SecretState::Data(..) | SecretState::Missing), "{secret}");
         }
         prop_assert!(rig.begun <= rig.now);
     }

@@ -63,6 +63,8 @@ enum Certainty {
     Lost,
     /// The sidecar's copy is unknown, because another operator process may have sent it any version.
     Unknown,
+    /// Like `Unknown`, but the object has changed so recently that it must be sent again.
+    Doubted,
 }
 
 /// The last version of an object that a sidecar was sent.
@@ -111,6 +113,8 @@ impl Known {
 pub enum SidecarCopy {
     /// There is no record, for example because another replica or an earlier process served the sidecar.
     Unknown,
+    /// The sidecar may have missed a recent change.
+    Doubted,
     Absent,
     /// The sidecar has this version, or will have it after the queued events.
     Version(Arc<ObjectVersion>),
@@ -192,6 +196,7 @@ impl Sidecar {
         };
         match (&known.version, known.is_deleted, &known.certainty) {
             (.., Certainty::Unknown) => SidecarCopy::Unknown,
+            (.., Certainty::Doubted) => SidecarCopy::Doubted,
             (Some(version), _, Certainty::Lost) => SidecarCopy::Uncertain(Arc::clone(version)),
             (Some(version), false, _) => SidecarCopy::Version(Arc::clone(version)),
             (Some(_), true, _) | (None, ..) => SidecarCopy::Absent,
@@ -230,6 +235,12 @@ impl Sidecar {
         if self.copy_of(kind, name) == SidecarCopy::Unknown {
             self.of_kind(kind).insert(Arc::clone(name), Known::unknown());
         }
+    }
+
+    /// Records that the sidecar may have missed a recent change of the object, whatever it was sent before.
+    pub fn doubt(&mut self, kind: ApiKind, name: &Arc<str>) {
+        let known = Known { version: None, is_deleted: false, certainty: Certainty::Doubted };
+        self.of_kind(kind).insert(Arc::clone(name), known);
     }
 
     /// Records `versions` as the complete list of `kind` that the sidecar received at its start.

@@ -5,7 +5,10 @@ use std::collections::BTreeSet;
 use operator::core::api_kind::ApiKind;
 use tonic::Code;
 
-use super::{ATTEMPTS, Answer, Call, Connected, Daprd, Loaded, Object, Release, Stream, may_be_unimplemented, secrets};
+use super::{
+    ATTEMPTS, Answer, Call, Connected, Daprd, Loaded, Object, Release, Stream, WRONG_HOST, may_be_unimplemented,
+    secrets,
+};
 
 const BUILT_IN: &str = r#"{"metadata":{"name":"kubernetes"},"spec":{"type":"secretstores.kubernetes","version":"v1"}}"#;
 
@@ -162,6 +165,9 @@ impl Daprd {
         }
         if secrets::lacks_secret(ApiKind::Component, &component.received) {
             return Err("a secret has no value".to_owned());
+        }
+        if kept.list("/spec/metadata").iter().any(|pair| super::object::text(pair, "/value").contains(WRONG_HOST)) {
+            return Err(format!("no such host {WRONG_HOST}"));
         }
         if is_actor_store(kept) && self.actor_store().is_some() {
             return Err("duplicate actor state store".to_owned());

@@ -2,16 +2,18 @@
 //! sidecars run the objects of the cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use identity::AppId;
 use operator::core::api_kind::{ApiKind, Served as _};
-use operator::core::distribution::index::{Index, Listing, Phase, Synced};
+use operator::core::distribution::index::{Client, Index, Listing, Phase, Synced};
+use operator::core::distribution::ledger::Ledger;
 use operator::core::distribution::secret_index::SecretState;
 use operator::core::distribution::sidecars::SidecarId;
 use serde_json::Value;
 
-use super::{APPS, Fault, NAMESPACES, OPERATORS, World, operators};
-use crate::sim::daprd::{Daprd, Harm, Mode, Object, Release};
+use super::{APPS, Fault, NAMESPACES, OPERATORS, Sidecar, World, namespace, operators};
+use crate::sim::daprd::{Daprd, Harm, Mode, Object, Release, WRONG_HOST};
 use crate::sim::truth::{Id, Stored};
 
 /// An invalid name of a Secret. Sidecars keep their version of an object that refers to it.
@@ -30,7 +32,11 @@ impl World {
 
     /// Checks that every harm since the last call has a change as its cause.
     pub(super) fn check_harms(&mut self, at: usize) {
+        let is_replica =
+            |it: &&Sidecar| (&it.namespace, it.app) == (&self.sidecars[at].namespace, self.sidecars[at].app);
+        let oldest_pod = self.sidecars.iter().filter(is_replica).map(|it| it.created).min();
         let sidecar = &mut self.sidecars[at];
+        let was_running = sidecar.has_started;
         // A runtime that restarts has no streams of its old connection.
         sidecar.has_started |= sidecar.daprd.ready().iter().all(|request| request.mode == Mode::Running);
         let harms = sidecar.daprd.harms()[sidecar.harms..].to_vec();
@@ -41,6 +47,10 @@ impl World {
                 Harm::Component { name, .. } => (ApiKind::Component, name),
                 Harm::McpServer { name, .. } => (ApiKind::McpServer, name),
                 Harm::Subscription { name, .. } => (ApiKind::Subscription, name),
+                Harm::Exit { because } if because.starts_with("component ") => {
+                    *self.ended.entry(sidecar.namespace.clone()).or_default() += usize::from(was_running);
+                    continue;
+                }
                 Harm::Exit { because } => {
                     let configuration = sidecar
                         .configuration
@@ -73,19 +83,29 @@ impl World {
             let harmed = sidecar.harmed.entry(id.clone()).or_default();
             *harmed += 1;
             let operator = sidecar.connection.map(|connection| connection.operator);
-            if *harmed > allowed && !sidecar.limits.excuse(&id, &harm, operator) {
+            let served = operator.and_then(|operator| self.operators[operator].serves.get(&id));
+            let resolves_it = kind == ApiKind::HttpEndpoint
+                && sidecar.release < Release::V1_19
+                && served.is_some_and(Stored::has_references)
+                && self.learnt.get(&id).map(|(_, at)| *at) > oldest_pod;
+            if *harmed > allowed && !sidecar.limits.excuse(&id, &harm, operator, resolves_it) {
                 self.violations.push(format!("{} is harmed {harmed} times, {allowed} allowed: {harm:?}", sidecar.pod));
             }
         }
+        if sidecar.daprd.has_exited() {
+            self.hang_up(at);
+        }
     }
 
-    /// Makes all objects readable and delivers all messages. Checks that every sidecar has then started, even if
+    /// Makes all objects readable, corrects the Components that do not start, and delivers all messages. Checks that every sidecar has then started, even if
     /// Secrets are missing. Finally creates the missing Secrets, but not missing keys of existing ones.
     pub fn heal(&mut self) {
-        let unreadable: Vec<Stored> =
-            self.truth.objects.values().filter(|object| object.is_unreadable).cloned().collect();
-        for object in unreadable {
-            self.store(Stored { is_unreadable: false, ..object });
+        for object in self.truth.objects.values().cloned().collect::<Vec<_>>() {
+            if object.is_unreadable {
+                self.store(Stored { is_unreadable: false, ..object });
+            } else if object.spec.to_string() == WRONG_HOST {
+                self.store(Stored { spec: 1, ..object });
+            }
         }
         self.settle_all(4);
         for sidecar in self.sidecars.iter().filter(|sidecar| !sidecar.has_started && !sidecar.daprd.has_exited()) {
@@ -100,7 +120,7 @@ impl World {
         self.settle_all(8);
     }
 
-    fn settle_all(&mut self, rounds: usize) {
+    pub fn settle_all(&mut self, rounds: usize) {
         for _round in 0..rounds {
             for operator in 0..OPERATORS {
                 self.list_all(operator);
@@ -111,23 +131,8 @@ impl World {
                 self.settle(at);
                 self.poll(at);
             }
-            self.pass(1);
+            self.pass(10);
         }
-    }
-
-    /// Whether the operator refuses lists of `kind` to a running sidecar, because it never resolved one of the objects.
-    /// The sidecar then keeps objects that were deleted before it connected to this operator.
-    fn is_refused(&mut self, at: usize, kind: ApiKind) -> bool {
-        let sidecar = &self.sidecars[at];
-        let mut objects =
-            self.truth.objects.iter().filter(|(id, object)| id.1 == kind && sidecar.is_to_have(id, object));
-        let Some(connection) = sidecar.connection.filter(|_| !kind.is_remembered()) else { return false };
-        if !objects.any(|(_, object)| self.lacks_value(object)) {
-            return false;
-        }
-        let (caller, now) = (sidecar.caller.clone(), self.now);
-        let index = self.operators[connection.operator].index(caller.namespace.as_str());
-        matches!(index.list(kind, &caller.sidecar, Phase::Running, now), Listing::Unresolved(_))
     }
 
     /// Checks after [`World::heal`] that all sidecars run the objects of the cluster.
@@ -139,8 +144,7 @@ impl World {
             }
             let has_stream = |kind: &ApiKind| sidecar.streams.contains_key(kind);
             for kind in ApiKind::ALL.into_iter().filter(has_stream).collect::<Vec<_>>() {
-                let is_heard_of = kind != ApiKind::Configuration || self.is_assigned(at);
-                if is_heard_of && !self.is_refused(at, kind) {
+                if kind != ApiKind::Configuration || self.is_assigned(at) {
                     self.check_kind(at, kind);
                 }
             }
@@ -153,7 +157,7 @@ impl World {
         let objects = self.truth.objects.iter().filter(|(id, object)| id.1 == kind && sidecar.is_to_have(id, object));
         let objects: BTreeMap<&str, &Stored> = objects.map(|(id, object)| (id.2.as_str(), object)).collect();
         let names = has.keys().copied().chain(objects.keys().copied()).collect::<BTreeSet<&str>>();
-        for name in names.into_iter().filter(|name| !sidecar.limits.missed.contains(&sidecar.id(kind, name))) {
+        for name in names {
             let object = objects.get(name).copied();
             let (has, should) = (has.get(name), object.map(expected));
             if has != should.as_ref() && !object.is_some_and(|object| self.may_lack(object, has.is_some())) {
@@ -185,7 +189,7 @@ impl World {
     /// Checks that an index that saw all changes returns the same lists as a new one.
     pub fn check_rebuild(&mut self) {
         for name in NAMESPACES {
-            let mut rebuilt = Index::new(Synced::default());
+            let mut rebuilt = Index::new(Synced::default(), Ledger::new(namespace(name), Duration::ZERO, false));
             let now = self.now;
             for kind in ApiKind::ALL {
                 let stored = self.truth.objects.values().filter(|stored| stored.kind == kind);
@@ -195,7 +199,9 @@ impl World {
                     let data = self.truth.secrets.get(&(name.to_owned(), secret.clone()));
                     rebuilt.observe_secret(
                         &secret,
-                        data.map_or(SecretState::Missing, |data| SecretState::Data(operators::bytes(data))),
+                        data.map_or(SecretState::Missing, |data| {
+                            SecretState::Data(operators::bytes(data), String::new())
+                        }),
                         now,
                     );
                 }
@@ -218,14 +224,14 @@ impl World {
         };
         for (app, kind) in APPS.into_iter().flat_map(|app| ApiKind::ALL.map(|kind| (app, kind))) {
             let id = SidecarId { app_id: AppId::parse(app).unwrap(), address: None };
-            let index = self.operators[operator].index(name);
-            let [fresh, ours] = [&mut *rebuilt, index].map(|index| match index.list(kind, &id, Phase::Start, now) {
+            let (index, client) = (self.operators[operator].index(name), Client { id: &id, connection: 0 });
+            let [fresh, ours] = [&mut *rebuilt, index].map(|index| match index.list(kind, client, Phase::Start, now) {
                 Listing::Shown(versions) => {
                     let versions = versions.iter().filter(|version| !is_refused(kind, version.name()));
                     let bodies = versions.map(|version| without_values(&body(&version.json), &is_vanished));
                     Some(bodies.collect::<Vec<_>>())
                 }
-                Listing::Waiting | Listing::Unresolved(_) => None,
+                Listing::Waiting | Listing::Unresolved(_) | Listing::OnTrial(_) => None,
             });
             if ours != fresh {
                 self.violations.push(format!("{name}/{app} {kind:?}: {ours:?} is not {fresh:?}"));
@@ -235,13 +241,13 @@ impl World {
 }
 
 /// The running objects of a kind, without the values of Secrets.
-pub fn running(daprd: &Daprd, kind: ApiKind) -> BTreeMap<&str, Value> {
+fn running(daprd: &Daprd, kind: ApiKind) -> BTreeMap<&str, Value> {
     let visible = daprd.visible(kind).into_iter();
     visible.map(|(name, body)| (name, without_values(body, &|_, _| true))).collect()
 }
 
 /// A stored object in the same form.
-pub fn expected(object: &Stored) -> Value {
+fn expected(object: &Stored) -> Value {
     without_values(&Object::read(object.kind, &served(object)).unwrap().body, &|_, _| true)
 }
 

@@ -1,24 +1,23 @@
-//! The known limits: harms and missed changes that no operator can avoid.
+//! The known limits: reloads that no operator can avoid. No missed change is excused.
 //!
 //! An operator knows the objects of a sidecar only from the lists that it returned at the sidecar's start and from its
 //! own streams. So only these cases are allowed:
 //!
-//! - An operator that does not know a sidecar sends it no object with references again. The sidecar keeps its version
-//!   until the object changes.
-//! - A sidecar that returns from another operator may receive objects again that it has from there, or may miss a
-//!   change that was reverted. The operator that listed an object at the sidecar's start never repeats it, even if the
-//!   connection broke.
+//! - A sidecar of 1.18 reloads for an HTTPEndpoint with references that it has already, if the endpoint has changed
+//!   since the oldest pod of its app was created, and the operator has not listed it at the sidecar's last start.
+//! - A sidecar that returns from another operator may receive objects again that it has from there. The operator that
+//!   listed an object at the sidecar's start never repeats it, even if the connection broke.
 //! - A sidecar up to 1.17 may receive an object both in a list and as an event.
 //! - An MCP server changes if its unreadable field is omitted or becomes readable.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use operator::core::api_kind::{ApiKind, Served as _};
+use operator::core::api_kind::ApiKind;
 use operator::core::distribution::sidecars::FORGOTTEN_AFTER;
 use serde_json::Value;
 
-use super::{EndedConnection, World, checks};
+use super::{EndedConnection, World};
 use crate::sim::daprd::{Answer, Because, Call, Harm};
 use crate::sim::truth::Id;
 
@@ -28,10 +27,8 @@ struct Contact {
     life: u32,
     /// When the sidecar first called this operator, or when its last stream there ended.
     since: Duration,
-    /// Kinds of which the operator knows the sidecar's objects.
-    knows: BTreeSet<ApiKind>,
-    /// Kinds of which another operator has sent objects since.
-    outdated: BTreeSet<ApiKind>,
+    /// Kinds that this operator listed at the sidecar's last start.
+    listed: BTreeSet<ApiKind>,
     /// Kinds that another operator listed at the sidecar's last start.
     listed_elsewhere: BTreeSet<ApiKind>,
     /// Whether the sidecar requested its Configuration from this operator.
@@ -41,10 +38,6 @@ struct Contact {
 #[derive(Debug, Default)]
 pub struct Limits {
     contacts: BTreeMap<usize, Contact>,
-    /// Kinds whose streams the current operator has opened, with all changes that it knows.
-    caught_up: BTreeSet<ApiKind>,
-    /// Objects that the sidecar receives only after their next change.
-    pub missed: BTreeSet<Id>,
     /// Allowed harms in addition to one for each change.
     pub extra: BTreeMap<Id, u32>,
     /// Objects that the sidecar has without their unreadable field, with the version.
@@ -56,16 +49,14 @@ impl Limits {
         self.contacts.keys().any(|other| *other != operator)
     }
 
-    pub fn connect(&mut self) {
-        self.caught_up.clear();
-    }
-
     /// Allows the harm if the operator may have repeated an object that the sidecar has from another one. Returns
-    /// whether it is allowed.
-    pub fn excuse(&mut self, id: &Id, harm: &Harm, operator: Option<usize>) -> bool {
+    /// whether it is allowed. `resolves_it` says that the sidecar takes any repetition of the object for a change.
+    pub fn excuse(&mut self, id: &Id, harm: &Harm, operator: Option<usize>, resolves_it: bool) -> bool {
         let contact = operator.and_then(|operator| self.contacts.get(&operator));
         let is_excused = matches!(harm, Harm::Reload { because: Because::Differs, .. })
-            && contact.is_some_and(|contact| contact.listed_elsewhere.contains(&id.1));
+            && contact.is_some_and(|contact| {
+                contact.listed_elsewhere.contains(&id.1) || resolves_it && !contact.listed.contains(&id.1)
+            });
         if is_excused {
             *self.extra.entry(id.clone()).or_default() += 1;
         }
@@ -74,7 +65,6 @@ impl Limits {
 
     /// The sidecar received an event of this object.
     pub fn note_event(&mut self, id: &Id, is_deleted: bool) {
-        self.missed.remove(id);
         if is_deleted {
             self.reduced.remove(id);
         }
@@ -85,21 +75,10 @@ impl Limits {
         for (at, contact) in &mut self.contacts {
             if *at == operator {
                 contact.listed_elsewhere.remove(&kind);
+                contact.listed.insert(kind);
             } else {
+                contact.listed.remove(&kind);
                 contact.listed_elsewhere.insert(kind);
-            }
-        }
-        self.learn(operator, kind);
-    }
-
-    /// From now on, only this operator knows the sidecar's objects of `kind`.
-    fn learn(&mut self, operator: usize, kind: ApiKind) {
-        for (at, contact) in &mut self.contacts {
-            if *at == operator {
-                contact.knows.insert(kind);
-                contact.outdated.remove(&kind);
-            } else {
-                contact.outdated.insert(kind);
             }
         }
     }
@@ -147,7 +126,6 @@ impl World {
         if let Some(contact) = sidecar.limits.contacts.get_mut(&operator) {
             contact.was_asked |= kind == ApiKind::Configuration;
         }
-        sidecar.limits.missed.retain(|id| id.1 != kind);
         // Up to 1.17, the streams open before the lists.
         for event in sidecar.streams.get(&kind).iter().flat_map(|open| open.queued.iter().chain(&open.sent)) {
             let id = (sidecar.namespace.clone(), kind, event.version.name().to_owned());
@@ -190,45 +168,6 @@ impl World {
         if is_running && (is_mended || is_other_server) {
             *limits.extra.entry(id.clone()).or_default() += 1;
         }
-    }
-
-    /// The operator has put all known changes into the new streams. Records the changes that the sidecar misses.
-    pub(super) fn record_missed(&mut self, at: usize, operator: usize) {
-        let sidecar = &self.sidecars[at];
-        if sidecar.connection.is_none_or(|connection| connection.operator != operator) {
-            return;
-        }
-        let kinds = ApiKind::ALL.into_iter().filter(|kind| kind.is_remembered());
-        let kinds = kinds.filter(|kind| sidecar.streams.contains_key(kind));
-        let kinds = kinds.filter(|kind| self.operators[operator].is_ready(*kind));
-        for kind in kinds.filter(|kind| !sidecar.limits.caught_up.contains(kind)).collect::<Vec<_>>() {
-            self.record_missed_of(at, operator, kind);
-        }
-    }
-
-    fn record_missed_of(&mut self, at: usize, operator: usize, kind: ApiKind) {
-        let sidecar = &self.sidecars[at];
-        let has = checks::running(&sidecar.daprd, kind);
-        let serves = self.operators[operator].serves.iter();
-        let serves = serves.filter(|(id, object)| id.1 == kind && sidecar.is_to_have(id, object));
-        let serves: BTreeMap<&str, _> = serves.map(|(id, object)| (id.2.as_str(), object)).collect();
-        let contact = &sidecar.limits.contacts[&operator];
-        let (is_known, is_outdated) = (contact.knows.contains(&kind), contact.outdated.contains(&kind));
-        let queue = &sidecar.streams[&kind].queued;
-        let mut missed = Vec::new();
-        for name in has.keys().copied().chain(serves.keys().copied()).collect::<BTreeSet<&str>>() {
-            let object = serves.get(name);
-            let differs = has.get(name) != object.map(|object| checks::expected(object)).as_ref();
-            let is_told = queue.iter().any(|event| event.version.name() == name);
-            let is_repeatable = object.is_some_and(|object| !object.has_references() && !object.is_unreadable);
-            if differs && !is_told && (is_outdated || !is_known && !is_repeatable) {
-                missed.push(sidecar.id(kind, name));
-            }
-        }
-        let limits = &mut self.sidecars[at].limits;
-        limits.missed.extend(missed);
-        limits.caught_up.insert(kind);
-        limits.learn(operator, kind);
     }
 }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 use identity::Namespace;
 use operator::core::api_kind::ApiKind;
 use operator::core::distribution::index::{Effects, Index, Stored as Read, Synced};
+use operator::core::distribution::ledger::Ledger;
 use operator::core::distribution::secret_fetches::{ANSWER_TIMEOUT, Action, Answer, Event, SecretFetches};
 use operator::core::distribution::secret_index::SecretState;
 use operator::core::encoding::object::{self, ObjectKey};
@@ -40,6 +41,8 @@ pub struct Operator {
     open: BTreeMap<u64, ObjectKey>,
     /// Clock of `fetches`. It advances only when answers are late.
     fetch_time: Duration,
+    /// The ledgers as it has last read them.
+    ledgers: BTreeMap<String, String>,
     /// Number of restarts.
     pub life: u32,
 }
@@ -47,7 +50,8 @@ pub struct Operator {
 impl Operator {
     pub fn index(&mut self, name: &str) -> &mut Index {
         let synced = self.synced;
-        self.indexes.entry(namespace(name)).or_insert_with(|| Index::new(synced))
+        let ledger = Ledger::new(namespace(name), Duration::ZERO, true);
+        self.indexes.entry(namespace(name)).or_insert_with(|| Index::new(synced, ledger))
     }
 
     pub fn is_ready(&self, kind: ApiKind) -> bool {
@@ -81,6 +85,40 @@ impl World {
             let open = self.sidecars.iter_mut().flat_map(Sidecar::open_mut).find(|open| open.id == stream);
             if let Some(open) = open {
                 open.queued.push_back(event);
+            }
+        }
+        if self.fault != Fault::KeepsNoLedger && self.operators[at].index(name).ledger().is_unsaved() {
+            // The first write meets a conflict, so the operator reads the ConfigMap, and then writes again.
+            let saved = self.ledgers.get(name).cloned().unwrap_or_default();
+            if self.operators[at].ledgers.insert(name.to_owned(), saved.clone()).as_ref() == Some(&saved) {
+                self.ledgers.insert(name.to_owned(), self.operators[at].index(name).ledger().save(now));
+            } else {
+                self.merge_ledger(at, name, &saved);
+            }
+        }
+    }
+
+    fn merge_ledger(&mut self, at: usize, name: &str, saved: &str) {
+        self.input(at, name, |index, now| index.merge_ledger(saved, now));
+    }
+
+    /// The operator's watch brings the ConfigMap with the ledgers.
+    pub fn read_ledgers(&mut self, at: usize) {
+        for (name, saved) in self.ledgers.clone() {
+            self.operators[at].ledgers.insert(name.clone(), saved.clone());
+            self.merge_ledger(at, &name, &saved);
+        }
+    }
+
+    /// The operators pass the trials whose time is over, and read the pods of their canaries.
+    pub(super) fn advance_trials(&mut self) {
+        let now = self.now;
+        for (at, name) in (0..OPERATORS).flat_map(|at| NAMESPACES.map(|name| (at, name))) {
+            self.input(at, name, Index::advance);
+            for (id, connection) in self.operators[at].index(name).take_canaries(now) {
+                let of_app = self.sidecars.iter().filter(|it| it.namespace == name && it.app == id.app_id.as_str());
+                let pods: Vec<_> = of_app.map(Sidecar::pod).collect();
+                self.input(at, name, |index, now| index.observe_canary(connection, &pods, now));
             }
         }
     }
@@ -121,7 +159,7 @@ impl World {
                 Action::Fetch { number, secret, .. } => drop(self.operators[at].open.insert(number, secret)),
                 Action::Cancel(number) => drop(self.operators[at].open.remove(&number)),
                 Action::Observe(secret, observed) => {
-                    if self.fault != Fault::WaitsForSecrets || matches!(observed, SecretState::Data(_)) {
+                    if self.fault != Fault::WaitsForSecrets || matches!(observed, SecretState::Data(..)) {
                         let observe = |index: &mut Index, now| index.observe_secret(&secret.name, observed, now);
                         self.input(at, secret.namespace.as_str(), observe);
                     }
@@ -141,6 +179,7 @@ impl World {
                 sidecar.daprd.disconnected();
             }
         }
+        self.read_ledgers(at);
     }
 
     /// Lists a kind again. Also lists the pods if that was not done yet.
@@ -161,14 +200,21 @@ impl World {
         }
         let ids = self.truth.changes.keys().map(|(id, _)| id).filter(|id| id.1 == kind);
         operator.seen.extend(ids.map(|id| (id.clone(), self.truth.changes_of(id))));
+        self.learn(at, kind);
         for namespace in NAMESPACES {
             let stored = self.truth.objects.values().filter(|stored| stored.kind == kind);
             let stored = stored.filter(|stored| stored.namespace == namespace).map(|stored| read(stored, self.fault));
             let stored = stored.flatten().collect();
             self.input(at, namespace, |index, now| index.reset(kind, stored, now));
         }
-        for sidecar in 0..self.sidecars.len() {
-            self.record_missed(sidecar, at);
+    }
+
+    fn learn(&mut self, at: usize, kind: ApiKind) {
+        for (id, object) in self.operators[at].serves.iter().filter(|(id, _)| id.1 == kind) {
+            let version = (object.uid, object.generation);
+            if self.learnt.get(id).is_none_or(|(known, _)| *known != version) {
+                self.learnt.insert(id.clone(), (version, self.now));
+            }
         }
     }
 
@@ -192,6 +238,7 @@ impl World {
         };
         operator.seen.insert(id.clone(), changes);
         operator.serve(id.clone(), object.clone());
+        self.learn(at, kind);
         let (namespace, _, name) = &id;
         match object.and_then(|object| read(&object, self.fault)) {
             Some(stored) => self.input(at, namespace, |index, now| index.apply(kind, stored, now)),
@@ -226,6 +273,7 @@ impl World {
 
     /// Delivers all watch events and answers of the API server.
     pub(super) fn bring_up_to_date(&mut self, at: usize) {
+        self.read_ledgers(at);
         for kind in ApiKind::ALL {
             while self.watch(at, kind) {}
         }
@@ -239,7 +287,8 @@ pub fn bytes(data: &BTreeMap<String, u32>) -> BTreeMap<String, Vec<u8>> {
 
 /// Reads an object as the operator does.
 pub fn read(stored: &Stored, fault: Fault) -> Option<Read> {
-    let json = stored.json();
+    let exempt = r#""annotations":{"dapr.io/canary":"false"},"labels""#;
+    let json = if fault == Fault::TriesNothing { stored.json().replace("\"labels\"", exempt) } else { stored.json() };
     let object: Value = serde_json::from_str(&json).unwrap();
     let text = |key: &str| object["metadata"][key].as_str().unwrap().to_owned();
     let mut read = Read {

@@ -5,14 +5,14 @@
 use std::collections::VecDeque;
 
 use operator::core::api_kind::ApiKind;
-use operator::core::distribution::index::{Caller, Found, Listing, Phase, Sent};
+use operator::core::distribution::index::{Caller, Client, Found, Listing, Phase, Sent};
 use operator::core::distribution::object_version::Change;
 use operator::core::distribution::sidecar_version::SidecarVersion;
-use operator::core::distribution::sidecars::{FORGOTTEN_AFTER, StreamId};
+use operator::core::distribution::sidecars::StreamId;
 use operator::core::encoding::frame;
 use tonic::Code;
 
-use super::{Connection, EndedConnection, Fault, OPERATORS, Open, Sidecar, World, text};
+use super::{Connection, EndedConnection, OPERATORS, Open, Sidecar, World, text};
 use crate::sim::daprd::{self, Answer, Call, Mode, Release, Request};
 
 impl World {
@@ -38,9 +38,6 @@ impl World {
         let is_failure = matches!(answer, Answer::Failed(_));
         self.sidecars[at].daprd.answer(&request, answer);
         self.check_harms(at);
-        if matches!(request.call, Call::Open(_)) {
-            self.record_missed(at, operator);
-        }
         !is_failure
     }
 
@@ -52,7 +49,6 @@ impl World {
         let number = self.next_number();
         let daprd_number = self.sidecars[at].daprd.connection();
         self.sidecars[at].connection = Some(Connection { daprd_number, number, operator });
-        self.sidecars[at].limits.connect();
         operator
     }
 
@@ -81,9 +77,13 @@ impl World {
             }
             Call::List(kind) => {
                 let phase = if request.mode == Mode::StartUp { Phase::Start } else { Phase::Running };
-                match index.list(*kind, &caller.sidecar, phase, now) {
+                let client = Client { id: &caller.sidecar, connection: self.sidecars[at].connection?.number };
+                match index.list(*kind, client, phase, now) {
                     Listing::Waiting => None,
-                    Listing::Unresolved(_) => Some(Answer::Objects(vec![text(&frame::undecodable("unresolved"))])),
+                    Listing::Unresolved(_) | Listing::OnTrial(_) => {
+                        self.input(operator, &name, |index, now| index.list_as_events(*kind, client, now));
+                        Some(Answer::Objects(vec![text(&frame::undecodable("no list is safe"))]))
+                    }
                     Listing::Shown(versions) => {
                         let objects: Vec<String> = versions.iter().map(|version| text(&version.json)).collect();
                         for json in &objects {
@@ -153,11 +153,25 @@ impl World {
             while self.call(at, which) {}
         }
         for kind in ApiKind::ALL {
-            for _event in 0..8 {
+            for _event in 0..16 {
                 self.send(at, kind);
                 self.receive(at, kind);
             }
         }
+    }
+
+    /// Delivers the events about Components, and the list that they may wait for.
+    pub(super) fn deliver_components(&mut self, at: usize) {
+        let kind = ApiKind::Component;
+        while self.sidecars[at].streams.get(&kind).is_some_and(|open| open.queued.len() + open.sent.len() > 0) {
+            self.send(at, kind);
+            self.receive(at, kind);
+        }
+        let is_list = |request: &Request| request.call == Call::List(kind) && request.mode == Mode::Running;
+        while let Some(which) = self.sidecars[at].daprd.ready().iter().position(is_list)
+            && self.sidecars[at].streams.contains_key(&kind)
+            && self.call(at, which)
+        {}
     }
 
     pub fn poll(&mut self, at: usize) {
@@ -214,10 +228,6 @@ impl World {
         }
         if is_broken {
             self.input(*operator, name, |index, now| index.connection_broke(&caller.sidecar, *number, now));
-        }
-        if self.fault == Fault::ForgetsSidecars {
-            let later = self.now + FORGOTTEN_AFTER;
-            self.operators[*operator].index(name).forget_idle_sidecars(later);
         }
     }
 }

@@ -46,7 +46,7 @@ fn assert_changes_arrive_on_return(index: &mut Index) {
 fn a_reconnect_brings_what_changed_meanwhile_and_nothing_else() {
     let mut index = with_endpoints_to_change();
     let kind = ApiKind::HttpEndpoint;
-    index.list(kind, &sidecar("a"), Phase::Start, NOW);
+    index.list(kind, client(&sidecar("a")), Phase::Start, NOW);
     index.subscribe(kind, &sidecar("a"), stream(1), NOW);
     index.unsubscribe(kind, &sidecar("a"), stream(1), NOW);
     assert_changes_arrive_on_return(&mut index);
@@ -97,7 +97,7 @@ fn an_object_with_an_unreadable_part_is_not_repeated() {
     };
     let pods = || BTreeMap::from([("pod".to_owned(), pod_naming("pod", "c").unwrap())]);
     for is_edited_before_the_start in [true, false] {
-        let mut index = Index::new(Synced::default());
+        let mut index = unsynced();
         index.reset_pods(pods(), NOW);
         if is_edited_before_the_start {
             index.reset(kind, vec![timeout(2, "10")], NOW);
@@ -118,7 +118,7 @@ fn old_versions_are_forgotten_with_what_sidecars_have() {
     let kind = ApiKind::HttpEndpoint;
     let mut index = synced();
     index.apply(kind, endpoint("e", 1, 1, Value::Null), NOW);
-    index.list(kind, &sidecar("a"), Phase::Start, NOW);
+    index.list(kind, client(&sidecar("a")), Phase::Start, NOW);
     assert_eq!(index.old_versions(), 0);
     index.apply(kind, endpoint("e", 2, 2, Value::Null), NOW);
     assert!(index.old_versions() > 0, "the sidecar has the first version");

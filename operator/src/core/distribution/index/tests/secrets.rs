@@ -12,7 +12,7 @@ fn scoped_with_secret(version: u32, scopes: &[&str], secret: &str) -> Stored {
 
 /// Versions of the Components in the app's list; `None` if the list is refused.
 fn listed(index: &mut Index, app: &str, phase: Phase) -> Option<Vec<String>> {
-    match index.list(ApiKind::Component, &sidecar(app), phase, NOW) {
+    match index.list(ApiKind::Component, client(&sidecar(app)), phase, NOW) {
         Listing::Shown(versions) => {
             Some(versions.iter().map(|version| version.object.resource_version.clone()).collect())
         }
@@ -68,7 +68,7 @@ fn an_object_whose_secret_is_missing_is_deleted_from_apps_out_of_scope() {
     let narrowed = index.apply(ApiKind::Component, scoped_with_secret(2, &["b"], "t"), NOW);
     assert_eq!(events(&narrowed), one(Change::Deleted, "x@1"));
     assert_eq!(events(&index.observe_secret("t", SecretState::Missing, NOW)), []);
-    assert_eq!(index.list(ApiKind::Component, &sidecar("a"), Phase::Running, NOW), Listing::Shown(vec![]));
+    assert_eq!(index.list(ApiKind::Component, client(&sidecar("a")), Phase::Running, NOW), Listing::Shown(vec![]));
 }
 
 #[test]
@@ -76,7 +76,7 @@ fn an_object_whose_secret_lacks_the_key_changes_like_any_other() {
     for kind in [ApiKind::Component, ApiKind::HttpEndpoint] {
         let mut index = watching(kind, "a");
         index.apply(kind, with_secret(kind, "x", 1, 1, "s"), NOW);
-        let lacks_key = index.observe_secret("s", SecretState::Data(BTreeMap::new()), NOW);
+        let lacks_key = index.observe_secret("s", SecretState::Data(BTreeMap::new(), "none".into()), NOW);
         assert_eq!(events(&lacks_key), one(Change::Created, "x@1"), "{kind:?}");
         assert!(lacks_key.reports[0].problem.is_some(), "its owner gets a report");
         assert_eq!(events(&index.apply(kind, with_secret(kind, "x", 2, 2, "s"), NOW)), one(Change::Updated, "x@2"));
@@ -87,10 +87,10 @@ fn an_object_whose_secret_lacks_the_key_changes_like_any_other() {
 
 /// An index whose first list has a Component that refers to a key. Its Secret lacks the key.
 fn restarted_without_a_key() -> Index {
-    let mut index = Index::new(Synced::default());
+    let mut index = unsynced();
     index.subscribe(ApiKind::Component, &sidecar("a"), stream(1), NOW);
     index.reset(ApiKind::Component, vec![with_secret(ApiKind::Component, "x", 1, 1, "s")], NOW);
-    assert_eq!(events(&index.observe_secret("s", SecretState::Data(BTreeMap::new()), NOW)), []);
+    assert_eq!(events(&index.observe_secret("s", SecretState::Data(BTreeMap::new(), "none".into()), NOW)), []);
     index
 }
 
