@@ -105,6 +105,8 @@ impl Held {
             "InvalidPolicy" => "the policy is invalid; its Events tell why",
             "PodsDisagree" => "the pods of the app name different Configurations",
             "NoStream" => "the sidecar does not reload this kind; restart the pod",
+            "OnTrial" => "its last change is being tried on one sidecar",
+            "ChangeHeld" => "a sidecar has exited after its last change; its status tells more",
             "Queued" => "the sidecar does not read what it is sent",
             other => other,
         }

@@ -26,6 +26,9 @@ pub struct Resource {
     pub generation: Option<u64>,
     #[serde(skip)]
     pub is_actor_store: bool,
+    /// What the operator says of a change that it holds back: which one has ended a sidecar, and how to undo it.
+    #[serde(skip)]
+    pub held_change: Option<(String, String)>,
     #[serde(skip)]
     pub backends: Vec<Backend>,
     /// What the resource has rules for: the fields of a Configuration's `spec`, or the targets of a Resiliency.
@@ -105,12 +108,15 @@ impl Resource {
         let scopes = [&json["scopes"], &spec["scopes"]].map(items).into_iter().find(|scopes| !scopes.is_empty());
         let targets = spec["targets"].as_object().into_iter().flat_map(|targets| targets.values());
         let governed = targets.chain((kind == "Configuration").then_some(spec)).filter_map(|it| it.as_object());
+        let held = items(&json["status"]["conditions"]).iter().find(|it| it["reason"] == "ChangeHeld");
+        let held = held.and_then(|condition| text(&condition["message"]).split_once(". "));
         object.kind().api_version().starts_with("dapr.io/").then(|| Self {
             namespace: object.namespace().into(),
             kind,
             name: object.name().into(),
             generation: json["metadata"]["generation"].as_u64(),
             is_actor_store: rules::is_actor_store(object),
+            held_change: held.map(|(change, undo)| (change.into(), undo.into())),
             backends: Backend::all(object),
             governs: governed.flat_map(|fields| fields.keys().cloned()).collect(),
             component_type: (kind == "Component").then(|| text(&spec["type"]).into()),
@@ -129,6 +135,15 @@ impl Resource {
     /// Whether the resource is a Component whose type has the prefix `start`, such as `bindings.`.
     pub fn has_type(&self, start: &str) -> bool {
         self.component_type.as_ref().is_some_and(|name| name.starts_with(start))
+    }
+
+    /// What to add to the cause and to the fix of a sidecar that fails to start this Component.
+    pub fn on_failure(&self) -> (String, String) {
+        match &self.held_change {
+            Some((change, undo)) => (format!(". {change}"), format!(". {undo}")),
+            None if self.scopes.is_empty() => (String::new(), "; if this app does not need it, give it scopes".into()),
+            None => Default::default(),
+        }
     }
 
     pub fn is_subject_of(&self, finding: &Finding) -> bool {

@@ -9,6 +9,7 @@ use super::peers::START_SERVER;
 use super::subject::{Running, Subject};
 use crate::core::facts::log::{Line, Log, has_phrase};
 use crate::core::facts::pod::{Exit, Pod, SIDECAR};
+use crate::core::facts::resource::Resource;
 use crate::core::facts::role::Role;
 use crate::core::facts::sidecar::Metadata;
 use crate::core::output::words::some;
@@ -125,9 +126,9 @@ pub fn component(app: &Subject<'_>, line: &Line) -> Cause {
     let name = failed_component(line);
     let error = line.quote_after(&format!("initialization error occurred for {name} ("));
     let error = error.split_once("): ").map_or(&*error, |(_, error)| error);
-    let is_its = |finding: &&rules::Finding| finding.severity == Severity::Error && finding.object.name == name;
-    let fix = if let Some(finding) = app.findings().find(is_its) {
-        &finding.fix
+    let explains = |it: &&rules::Finding| it.severity == Severity::Error || it.rule == &rule::SECRET_NEWLINE;
+    let fix = if let Some(finding) = app.findings().filter(explains).find(|it| it.object.name == name) {
+        &if finding.severity == Severity::Error { finding.fix.clone() } else { finding.summary() }
     } else if name == "kubernetes" {
         rule::NO_TOKEN.fix
     } else if line.has_any(&["couldn't find", "has not been registered"]) {
@@ -141,10 +142,9 @@ pub fn component(app: &Subject<'_>, line: &Line) -> Cause {
     } else {
         "correct the Component"
     };
-    let is_for_all = app.resources().any(|one| one.kind == "Component" && one.name == name && one.scopes.is_empty());
-    let scopes = if is_for_all { "; if this app does not need it, give it scopes" } else { "" };
-    let message = format!("the Component {name} fails to start: {error}");
-    Cause { component: Some(name.into()), ..Cause::fault("ComponentFailed", message, format!("{fix}{scopes}")) }
+    let (change, more) = app.components().find(|one| one.name == name).map(Resource::on_failure).unwrap_or_default();
+    let message = format!("the Component {name} fails to start: {error}{change}");
+    Cause { component: Some(name.into()), ..Cause::fault("ComponentFailed", message, format!("{fix}{more}")) }
 }
 
 /// The cause if daprd hangs while it loads Components. It loads them one by one, and logs each name only afterwards, so
