@@ -198,9 +198,11 @@ fn evictions_before_a_root_ends_need_no_right_to_change_a_workload_or_delete_a_p
         added.collect::<Vec<_>>().join(" ")
     };
     let needed = "mutatingwebhookconfigurations/get namespaces/get pods/eviction/create replicasets/get daemonsets/get \
-                  replicationcontrollers/get configmaps/get configmaps/list configmaps/watch";
+                  replicationcontrollers/get";
     assert_eq!([added("1080h"), added("0")], [needed, ""]);
     let objects = render(&["--set", "dapr_operator.evictBeforeRootEnds=1080h"]);
+    let reads_roots = |objects| object(objects, "Role", "dapr-operator").to_string().contains("dapr-trust-bundle");
+    assert_eq!([&render(&[]), &objects].map(reads_roots), [false, true]);
     assert_eq!(variable(container(&objects, "dapr-operator"), "DAPRCP_OPERATOR_EVICT_BEFORE_ROOT_ENDS"), Some("1080h"));
 }
 

@@ -87,7 +87,7 @@ fn of_a_secret_only_the_names_of_its_keys_are_kept() {
     let metadata = json!({"name": "valkey", "annotations": {"copy": "hunter2"}});
     let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "data": {"a": "hunter2"}, "stringData": {"b": "hunter2"}});
     let kept = object(secret);
-    assert_eq!(kept.json()["data"], json!({"a": null, "b": null}));
+    assert_eq!(kept.json()["data"], json!({"a": false, "b": false}));
     assert!(!format!("{kept:?}").contains("hunter2"));
 }
 

@@ -11,11 +11,14 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::core::distribution::app_configuration;
+use crate::core::distribution::ledger::RECENT;
 use crate::core::distribution::object_version::Change;
 use crate::core::distribution::sidecars::SidecarCopy;
 use crate::core::encoding::object;
 
 const NOW: Uptime = Duration::from_secs(100);
+/// The changes made at `NOW` are no longer recent then.
+const LATER: Uptime = NOW.saturating_add(RECENT);
 
 fn stored(kind: ApiKind, json: &Value) -> Stored {
     let text = |key: &str| json["metadata"][key].as_str().unwrap_or_default().to_owned();
@@ -41,7 +44,9 @@ fn component(name: &str, version: u32, scopes: &[&str]) -> Stored {
 fn with_secret(kind: ApiKind, name: &str, version: u32, spec: u32, secret: &str) -> Stored {
     let pairs = json!([{ "name": "p", "secretKeyRef": { "name": secret, "key": "k" } }]);
     let spec = match kind {
-        ApiKind::Component => json!({ "type": "t", "version": spec.to_string(), "metadata": pairs }),
+        ApiKind::Component => {
+            json!({ "type": "t", "version": spec.to_string(), "ignoreErrors": true, "metadata": pairs })
+        }
         _ => json!({ "baseUrl": spec.to_string(), "headers": pairs }),
     };
     object(kind, name, version, spec)
@@ -260,7 +265,7 @@ fn an_unresolved_object_that_another_replica_may_have_sent_is_forgotten_with_its
 }
 
 #[test]
-fn an_index_without_objects_is_empty_after_five_minutes() {
+fn an_index_without_objects_is_empty_once_its_deletions_are_old() {
     let mut index = watching(ApiKind::Component, "a");
     index.apply(ApiKind::Component, with_secret(ApiKind::Component, "x", 1, 1, "s"), NOW);
     index.delete(ApiKind::Component, "x", NOW);
@@ -268,6 +273,8 @@ fn an_index_without_objects_is_empty_after_five_minutes() {
     index.forget_idle_sidecars(NOW);
     assert!(!index.is_empty());
     index.forget_idle_sidecars(NOW + Duration::from_secs(301));
+    assert!(!index.is_empty());
+    index.forget_deleted(LATER + Duration::from_secs(1));
     assert!(index.is_empty());
     assert!(!index.refers_to_secret("s"));
 }

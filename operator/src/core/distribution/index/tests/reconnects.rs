@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn an_object_that_sidecars_resolve_themselves_is_not_repeated() {
+fn an_object_that_sidecars_resolve_themselves_is_repeated_only_while_its_change_is_recent() {
     for header in [
         json!({ "name": "X-Region", "envRef": "HOME" }),
         json!({ "name": "h", "secretKeyRef": { "name": "s", "key": "k" } }),
@@ -11,7 +11,9 @@ fn an_object_that_sidecars_resolve_themselves_is_not_repeated() {
         let mut index = synced();
         index.apply(ApiKind::HttpEndpoint, endpoint("e", 1, 1, header), NOW);
         index.observe_secret("s", data("v"), NOW);
-        assert_eq!(events(&index.subscribe(ApiKind::HttpEndpoint, &sidecar("a"), stream(1), NOW)), []);
+        let opening = index.subscribe(ApiKind::HttpEndpoint, &sidecar("a"), stream(1), NOW);
+        assert_eq!(events(&opening), one(Change::Created, "e@1"));
+        assert_eq!(events(&index.subscribe(ApiKind::HttpEndpoint, &sidecar("b"), stream(2), LATER)), []);
     }
     let mut index = synced();
     index.apply(ApiKind::HttpEndpoint, endpoint("e", 1, 1, Value::Null), NOW);
@@ -19,7 +21,7 @@ fn an_object_that_sidecars_resolve_themselves_is_not_repeated() {
     assert_eq!(events(&opening), one(Change::Created, "e@1"));
 }
 
-/// A header that sidecars resolve themselves, so that its object is never sent twice.
+/// A header that sidecars resolve themselves, so that its object is not repeatable.
 fn own_header() -> Value {
     json!({ "name": "X-Region", "envRef": "HOME" })
 }
@@ -56,22 +58,23 @@ fn a_reconnect_brings_what_changed_meanwhile_and_nothing_else() {
 fn a_sidecar_that_another_replica_started_misses_nothing_either_once_it_was_connected() {
     let mut index = with_endpoints_to_change();
     let kind = ApiKind::HttpEndpoint;
-    assert_eq!(events(&index.subscribe(kind, &sidecar("a"), stream(1), NOW)), []);
-    index.unsubscribe(kind, &sidecar("a"), stream(1), NOW);
+    assert_eq!(events(&index.subscribe(kind, &sidecar("a"), stream(1), LATER)), []);
+    index.unsubscribe(kind, &sidecar("a"), stream(1), LATER);
     assert_changes_arrive_on_return(&mut index);
 }
 
 #[test]
-fn an_endpoint_that_another_replica_may_have_sent_unresolved_is_not_repeated_with_its_secret() {
+fn an_endpoint_that_has_long_waited_for_its_secret_also_reaches_a_sidecar_from_elsewhere() {
     let kind = ApiKind::HttpEndpoint;
     let mut index = watching(kind, "a");
     index.apply(kind, with_secret(kind, "x", 1, 1, "s"), NOW);
     index.observe_secret("s", SecretState::Missing, NOW);
-    index.subscribe(kind, &sidecar("from-elsewhere"), stream(2), NOW);
+    index.forget_deleted(LATER);
+    index.subscribe(kind, &sidecar("from-elsewhere"), stream(2), LATER);
     // The connection of the first stream broke, but the operator has not noticed yet.
-    index.subscribe(kind, &sidecar("a"), stream(3), NOW);
-    let created = [(1, Change::Created, "x@1".to_owned()), (3, Change::Created, "x@1".to_owned())];
-    assert_eq!(events(&index.observe_secret("s", data("v"), NOW)), created);
+    index.subscribe(kind, &sidecar("a"), stream(3), LATER);
+    let created = [1, 3, 2].map(|stream| (stream, Change::Created, "x@1".to_owned()));
+    assert_eq!(events(&index.observe_secret("s", data("v"), LATER)), created);
 }
 
 /// Another replica served the sidecar before the Configuration changed.
@@ -108,8 +111,7 @@ fn an_object_with_an_unreadable_part_is_not_repeated() {
         // Another replica served the sidecar, which may have either form.
         assert_eq!(events(&index.subscribe(kind, &sidecar("a"), stream(1), NOW)), []);
         let mended = events(&index.apply(kind, timeout(3, "10s"), NOW));
-        let change = if is_edited_before_the_start { Change::Updated } else { Change::Created };
-        assert_eq!(mended, one(change, "c@3"));
+        assert_eq!(mended, one(Change::Created, "c@3"));
     }
 }
 

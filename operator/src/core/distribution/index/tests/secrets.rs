@@ -6,7 +6,7 @@ use super::*;
 fn scoped_with_secret(version: u32, scopes: &[&str], secret: &str) -> Stored {
     let metadata = json!({ "name": "x", "namespace": "fuse", "resourceVersion": version.to_string() });
     let pairs = json!([{ "name": "p", "secretKeyRef": { "name": secret, "key": "k" } }]);
-    let spec = json!({ "type": "t", "version": "v1", "metadata": pairs });
+    let spec = json!({ "type": "t", "version": "v1", "ignoreErrors": true, "metadata": pairs });
     stored(ApiKind::Component, &json!({ "metadata": metadata, "scopes": scopes, "spec": spec }))
 }
 
@@ -17,7 +17,7 @@ fn listed(index: &mut Index, app: &str, phase: Phase) -> Option<Vec<String>> {
             Some(versions.iter().map(|version| version.object.resource_version.clone()).collect())
         }
         Listing::Unresolved(_) => None,
-        Listing::Waiting => panic!("nothing is waited for"),
+        Listing::Waiting | Listing::OnTrial(_) => panic!("nothing is waited for"),
     }
 }
 
@@ -117,7 +117,12 @@ fn a_change_waits_while_its_key_is_searched() {
     let mut index = watching(ApiKind::Component, "a");
     let component = |version: u32, key: &str| {
         let pairs = json!([{ "name": "p", "secretKeyRef": { "name": "s", "key": key } }]);
-        object(ApiKind::Component, "x", version, json!({ "type": "t", "version": "v1", "metadata": pairs }))
+        object(
+            ApiKind::Component,
+            "x",
+            version,
+            json!({ "type": "t", "version": "v1", "ignoreErrors": true, "metadata": pairs }),
+        )
     };
     index.apply(ApiKind::Component, component(1, "k"), NOW);
     index.observe_secret("s", data("v"), NOW);
