@@ -96,19 +96,23 @@ async fn a_wrong_password_ends_one_sidecar_for_each_operator_and_its_correction_
             Ok(Some(()))
         })
         .await?;
+        let policies = json!({ "spec": { "policies": { "timeouts": { "short": "5s" } }, "targets": { "apps": {} } } });
+        trial.apply_dapr("Resiliency", "policies", policies).await?;
         let watched = Watched::from_now(alive.clone(), Watched::STREAMS).await?;
         let before = watched.reconnections().await?;
         restart_operator(&trial.cluster)?;
         watched.reconnect(&before).await?;
         holds_for(POLLED, async || all_serve(&alive).await).await?;
+        watched.are_undisturbed().await?;
 
         trial.apply(shared_secret(&password)).await?;
         wait_for("all sidecars serve again", BACK_OFF, async || {
             all_serve(&sidecars).await?;
+            try_join_all(sidecars.iter().map(|sidecar| sidecar.has("resiliencies", "policies"))).await?;
             Ok((!status(trial)?.contains("ChangeHeld")).then_some(()))
         })
         .await?;
-        watched.are_undisturbed().await
+        try_join_all(alive.iter().map(|sidecar| sidecar.reloaded_at_most(1))).await.map(drop)
     })
     .await
 }

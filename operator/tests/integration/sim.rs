@@ -374,12 +374,34 @@ fn a_new_operator_reloads_no_sidecar_for_an_endpoint_that_is_older_than_its_pod(
     assert_ne!(violations(Fault::RepeatsEverything, &steps), Vec::<String>::new());
 }
 
+#[test]
+fn a_new_operator_learns_from_the_ledger_what_a_sidecar_has_missed() {
+    let kind = ApiKind::HttpEndpoint.index();
+    let endpoint = |spec| Step::Store {
+        kind,
+        namespace: 0,
+        name: 0,
+        spec,
+        secret: 4,
+        elsewhere: true,
+        scopes: 0,
+        label: 0,
+        bad: false,
+    };
+    for missed in [Step::Delete { kind, namespace: 0, name: 0 }, endpoint(1)] {
+        let mut steps = vec![endpoint(0), Step::ListAll { operator: 0 }, Step::Settle { at: 0 }];
+        steps.extend([Step::Restart { operator: 0 }, missed]);
+        assert_eq!(violations(Fault::None, &steps), Vec::<String>::new());
+        assert_ne!(violations(Fault::KeepsNoLedger, &steps), Vec::<String>::new());
+    }
+}
+
 /// Number of runs by default. They are enough to notice each [`Fault`].
 const RUNS: u32 = 96;
 
 #[test]
 fn each_fault_is_noticed() {
-    for fault in [Fault::DeletesUnreadable, Fault::WaitsForSecrets, Fault::KeepsNoLedger] {
+    for fault in [Fault::DeletesUnreadable, Fault::WaitsForSecrets] {
         let mut runner = TestRunner::deterministic();
         let noticed = (1..=RUNS).find(|_| {
             let steps = steps().new_tree(&mut runner).unwrap().current();

@@ -214,3 +214,16 @@ fn a_component_whose_errors_are_ignored_goes_to_all_at_once() {
     let mut replica = Replica::new(&json!({ "/spec/ignoreErrors": true }));
     assert_eq!(replica.password("wrong"), "1 Updated, 2 Updated, 3 Updated");
 }
+
+/// A sidecar reloads for a Resiliency, and would then list the change that is held.
+#[test]
+fn a_reload_waits_until_the_change_has_passed() {
+    let (mut replica, kind) = (Replica::new(&json!({})), ApiKind::Resiliency);
+    replica.index.subscribe(kind, &id(3), StreamId { number: 13, ..stream(3) }, replica.now);
+    replica.password("wrong");
+    replica.exit(1);
+    let raw = json!({ "metadata": { "name": "retries", "namespace": "shop", "resourceVersion": "1" }, "spec": {} });
+    let stored = serde_json::from_value::<RawObject>(raw).unwrap().stored(kind).unwrap();
+    assert_eq!(events(&replica.index.apply(kind, stored, replica.now)), "");
+    assert_eq!([replica.password("new"), replica.pass(8)], ["2 Updated", "3 Updated, 3 Created"]);
+}

@@ -125,6 +125,8 @@ pub struct Index {
     ledger: Ledger,
     /// The Components whose newest version has not passed its trial, by name.
     trials: BTreeMap<Arc<str>, Trial>,
+    /// The sidecars that are due for a reload, which waits for the end of a trial.
+    deferred: BTreeSet<SidecarId>,
 }
 
 impl Index {
@@ -136,6 +138,7 @@ impl Index {
             sidecars: Sidecars::default(),
             ledger,
             trials: BTreeMap::new(),
+            deferred: BTreeSet::new(),
         }
     }
 

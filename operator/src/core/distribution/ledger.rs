@@ -160,6 +160,7 @@ impl Ledger {
     pub fn merge(&mut self, text: &str) {
         let Ok(saved) = serde_json::from_str::<Records>(if text.is_empty() { "{}" } else { text }) else {
             self.is_continued = false;
+            self.is_unsaved |= text != TOO_LARGE;
             return;
         };
         for (kind, name, own) in self.records.iter().flat_map(|(kind, it)| it.iter().map(move |(a, b)| (kind, a, b))) {

@@ -8,6 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use identity::AppId;
+
 use super::canary::Canary;
 use super::object_version::ObjectVersion;
 use super::revision::{Difference, Revision};
@@ -70,8 +72,13 @@ impl Trial {
     }
 
     /// Whether the apps that had the former version get nothing new but other scopes.
-    pub fn has_former_settings(&self) -> bool {
+    fn has_former_settings(&self) -> bool {
         self.former.as_ref().is_some_and(|(_, former)| former.settings == self.startup.settings)
+    }
+
+    /// Whether the app has not run these settings before.
+    pub fn is_new_to(&self, app: &AppId) -> bool {
+        !self.has_former_settings() || self.former.as_ref().is_some_and(|(former, _)| !former.scopes.include(app))
     }
 
     /// Whether there is nothing to try, because every app in scope has run these settings, as after an undo.

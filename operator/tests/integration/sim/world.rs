@@ -164,7 +164,7 @@ impl World {
             begun: Instant::now(),
             truth: Truth::new(&APPS),
             now: Duration::from_secs(10),
-            operators: (0..OPERATORS).map(|_| Operator::default()).collect(),
+            operators: (0..OPERATORS).map(|_| Operator::new(0, fault)).collect(),
             sidecars: Vec::new(),
             ledgers: BTreeMap::new(),
             learnt: BTreeMap::new(),

@@ -36,6 +36,9 @@ impl Index {
         if was_withheld {
             self.send_again(kind, &name, effects);
         }
+        if kind == ApiKind::Component {
+            self.send_deferred(effects);
+        }
     }
 
     /// Adds an event to `effects` for each open stream whose sidecar is affected by the transition.
@@ -154,6 +157,15 @@ impl Index {
         }
     }
 
+    /// Sends the changes that have waited for a trial, unless another one still defers them.
+    pub(super) fn send_deferred(&mut self, effects: &mut Effects) {
+        for id in std::mem::take(&mut self.deferred) {
+            for kind in ApiKind::ALL {
+                self.catch_up(kind, &id, effects);
+            }
+        }
+    }
+
     /// Names of the objects for which the sidecar needs an event. Empty for kinds that are not remembered.
     pub(super) fn differences(&self, kind: ApiKind, id: &SidecarId) -> Vec<Arc<str>> {
         let Some(sidecar) = self.sidecars.get(id).filter(|_| kind.is_remembered() && self.is_ready(kind)) else {
@@ -168,6 +180,11 @@ impl Index {
         let Some((change, version)) = self.difference(kind, id, name) else {
             return;
         };
+        // A sidecar that reloads lists its Components like a starting one.
+        if change != Change::Deleted && self.would_start_untried(id) {
+            self.deferred.insert(id.clone());
+            return;
+        }
         let Some(sidecar) = self.sidecars.get_mut(id).filter(|sidecar| sidecar.has_stream(kind)) else {
             return;
         };

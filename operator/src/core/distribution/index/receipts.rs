@@ -49,7 +49,9 @@ impl Index {
                 } else {
                     polled(kind, name, entry, sidecar)
                 };
-                [sent, problem(entry).or(behind)]
+                let deferred = Receipt::Withheld { reason: "AfterTrial", since: Some(entry.changed_at) };
+                let is_deferred = kind.is_remembered() && self.deferred.contains(id);
+                [sent, problem(entry).or(behind.map(|behind| if is_deferred { deferred } else { behind }))]
             };
             receipts.extend(first.into_iter().chain(second).map(|receipt| (Arc::clone(name), receipt)));
         }

@@ -10,7 +10,7 @@ use crate::core::Uptime;
 use crate::core::api_kind::ApiKind::{self, Component};
 use crate::core::distribution::app_pod::AppPod;
 use crate::core::distribution::canary::{Canary, Fate};
-use crate::core::distribution::entry::Transition;
+use crate::core::distribution::entry::{State, Transition};
 use crate::core::distribution::ledger::Outcome;
 use crate::core::distribution::object_version::{Change, Event, ObjectVersion};
 use crate::core::distribution::revision::Revision;
@@ -88,6 +88,7 @@ impl Index {
             }
         }
         self.choose_canaries(&mut effects);
+        self.send_deferred(&mut effects);
         effects
     }
 
@@ -212,13 +213,25 @@ impl Index {
         let is_change = match trial.running.get(&connection) {
             Some(Running::Newest) | None => false,
             Some(Running::Nothing) => true,
-            Some(Running::Older(_) | Running::Unknown) => {
-                !trial.has_former_settings() || trial.former.as_ref().is_some_and(|it| !it.0.scopes.include(&id.app_id))
-            }
+            Some(Running::Older(_) | Running::Unknown) => trial.is_new_to(&id.app_id),
         };
         // Only daprd 1.18 and later watches Resiliencies.
         let is_recent = self.sidecars.get(id).is_some_and(|sidecar| sidecar.has_stream(ApiKind::Resiliency));
         is_in_scope && is_change && !trial.unfit.contains(&connection) && (is_recent || !trial.is_of_actor_store())
+    }
+
+    /// Whether a reload would give the sidecar a Component that has not passed its trial, or that may need one once its
+    /// Secret is fetched. A sidecar that ignores the change is not protected, because it may never get a verdict.
+    pub(super) fn would_start_untried(&self, id: &SidecarId) -> bool {
+        let streams = || self.sidecars.get(id).into_iter().flat_map(|sidecar| sidecar.streams(Component));
+        let is_past = |trial: &Trial, connection| {
+            trial.running.get(&connection) == Some(&Running::Newest) || trial.unfit.contains(&connection)
+        };
+        self.objects.entries(Component).iter().filter(|(_, entry)| entry.is_for(&id.app_id)).any(|(name, entry)| {
+            let trial = self.trials.get(name).filter(|trial| trial.is_new_to(&id.app_id));
+            entry.state == State::Waiting
+                || trial.is_some_and(|trial| !streams().any(|stream| is_past(trial, stream.connection)))
+        })
     }
 
     /// Gives each waiting trial a canary. A sidecar that is one already comes first, so that a Secret of several
@@ -271,6 +284,7 @@ impl Index {
             self.ledger.note((Component, name), &trial.revision, Outcome::Passed, effects.now);
         }
         self.objects.mark_changed(Component, name, effects.now);
+        self.send_deferred(effects);
         effects.wakes.insert(Component);
     }
 

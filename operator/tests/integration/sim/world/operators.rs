@@ -43,14 +43,20 @@ pub struct Operator {
     fetch_time: Duration,
     /// The ledgers as it has last read them.
     ledgers: BTreeMap<String, String>,
+    /// Whether there were ledgers at its start.
+    is_continued: bool,
     /// Number of restarts.
     pub life: u32,
 }
 
 impl Operator {
+    pub fn new(life: u32, fault: Fault) -> Self {
+        Self { life, is_continued: fault != Fault::KeepsNoLedger, ..Self::default() }
+    }
+
     pub fn index(&mut self, name: &str) -> &mut Index {
         let synced = self.synced;
-        let ledger = Ledger::new(namespace(name), Duration::ZERO, true);
+        let ledger = Ledger::new(namespace(name), Duration::ZERO, self.is_continued);
         self.indexes.entry(namespace(name)).or_insert_with(|| Index::new(synced, ledger))
     }
 
@@ -171,7 +177,7 @@ impl World {
 
     pub fn restart_operator(&mut self, at: usize) {
         let life = self.operators[at].life + 1;
-        self.operators[at] = Operator { life, ..Operator::default() };
+        self.operators[at] = Operator::new(life, self.fault);
         for sidecar in &mut self.sidecars {
             sidecar.half_open.retain(|ended| ended.operator != at);
             if sidecar.connection.take_if(|connection| connection.operator == at).is_some() {
