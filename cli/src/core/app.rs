@@ -174,7 +174,7 @@ impl InScope {
             (Some(finding), _) => format!("{}: {}", finding.rule.code, finding.problem),
             (_, Some(held)) => held.because().into(),
             _ if !reported.reloads() => "without HotReload, this daprd loads resources only at its start".into(),
-            _ => "the log of daprd tells why".into(),
+            _ => "the log of daprd may tell why".into(),
         });
         let sent = deliveries(pods).filter_map(|(pod, delivery)| Some((pod.clone(), delivery.sent(resource)?.clone())));
         let names = |has| those(has).map(|(pod, _)| pod.clone()).collect();

@@ -73,7 +73,7 @@ impl Errors {
         if !self.goes_on(now) {
             return Cell::toned(format!("before {noticed}, last counted {last}"), Tone::Muted);
         }
-        Cell::toned(format!("before {noticed} (over {})", span(now.duration_since(self.noticed))), Tone::Bad)
+        Cell::toned(format!("before {noticed} (over {})", span(self.last.duration_since(self.noticed))), Tone::Bad)
     }
 }
 

@@ -16,7 +16,7 @@ fn what_each_replica_has_sent_is_told_apart_from_what_is_loaded() {
         &text,
         &[
             "carts state.in-memory cart-0 got generation 2, 3h ago; cart-1 got generation 1, 5h ago; the newest is 2 by 2 of 2 pods\n",
-            "events pubsub.in-memory 2 pods got generation 2, 3h to 5h ago not by cart-0, cart-1; the log of daprd tells why\n",
+            "events pubsub.in-memory 2 pods got generation 2, 3h to 5h ago not by cart-0, cart-1; the log of daprd may tell why\n",
             "carts state.in-memory withheld from cart-1 for 3h: the sidecar does not read what it is sent\n",
             "locked state.in-memory withheld from cart-0, cart-1 for 3h: a Secret that it refers to does not exist\n",
             "orders state.in-memory its scopes are billing\n",

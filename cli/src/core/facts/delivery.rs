@@ -106,6 +106,7 @@ impl Held {
             "PodsDisagree" => "the pods of the app name different Configurations",
             "NoStream" => "the sidecar does not reload this kind; restart the pod",
             "OnTrial" => "its last change is being tried on one sidecar",
+            "AfterTrial" => "a change of a Component is on trial or held, and the sidecar would reload with it",
             "ChangeHeld" => "a sidecar has exited after its last change; its status tells more",
             "Queued" => "the sidecar does not read what it is sent",
             other => other,

@@ -18,7 +18,7 @@ use crate::core::traffic::Kind;
 
 /// Substrings of log lines that are not reported as repeated errors. A working sidecar repeats some of them, and the
 /// others are covered by more specific causes.
-const TOLD_ELSEWHERE: [&str; 10] = [
+const TOLD_ELSEWHERE: [&str; 11] = [
     "sending metric family",
     "DaprBuiltIn",
     "lost leadership",
@@ -29,6 +29,7 @@ const TOLD_ELSEWHERE: [&str; 10] = [
     "failed to invoke schedule",
     "triggered job",
     "App entered un-healthy",
+    "is on trial or held back",
 ];
 const STAYS: &str = "if the app has stopped sending these requests, this stays until its pod is restarted";
 
@@ -125,7 +126,7 @@ fn fails(what: &str, streak: &Streak<'_>) -> String {
 /// the user to the app only if the app has answered.
 fn advice(&Target { app, sidecar, symptom, .. }: &Target<'_, '_>, streak: &Streak<'_>) -> String {
     let status = streak.status().or(symptom.counts.status()).unwrap_or_default();
-    let logs = app.logs(sidecar.pod, SIDECAR);
+    let is_unlogged = streak.0.is_empty() && !symptom.peer.kind.is_inbound();
     let fix = match (symptom.peer.kind, status) {
         (_, "413" | "ResourceExhausted") => "if the requests are large, raise dapr.io/max-body-size",
         (Kind::State, "409" | "Aborted") => "if the app means to write, let it read the current ETag first",
@@ -155,13 +156,10 @@ fn advice(&Target { app, sidecar, symptom, .. }: &Target<'_, '_>, streak: &Strea
         (Kind::Publish, "403" | "PermissionDenied") => {
             "allow the topic in the pub/sub's publishingScopes and allowedTopics"
         }
-        (Kind::Call | Kind::Actor | Kind::Secret, _) => {
+        (kind, _) if is_unlogged || matches!(kind, Kind::Call | Kind::Actor | Kind::Secret) => {
             "the error is in the answer that the caller gets; let the caller log it"
         }
-        (kind, _) if streak.0.is_empty() && !kind.is_inbound() => {
-            "the app gets the error as its answer; the sidecar logs most errors only at the level debug"
-        }
-        _ => &format!("`{logs}` tells more"),
+        _ => &format!("`{}` tells more", app.logs(sidecar.pod, SIDECAR)),
     };
     fix.into()
 }

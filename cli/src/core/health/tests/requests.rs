@@ -61,7 +61,7 @@ fn a_fault_needs_failures_without_a_success_and_a_second_witness() {
         (|seconds| store().counts(seconds, &[FAILS], &[WORKS]), "redis: failed to dial: connection refused");
     let words = failing(2).is(Health::Healthy, "(ComponentFails)");
     assert!(
-        ["store fails (2 of 2 in 2s, 12 of 22 since the sidecar started)", "level debug", "--interval 1m"]
+        ["store fails (2 of 2 in 2s, 12 of 22 since the sidecar started)", "is in the answer", "--interval 1m"]
             .iter()
             .all(|it| words.contains(it)),
         "{words}"
