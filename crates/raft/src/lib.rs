@@ -115,6 +115,7 @@ pub const VOTER_LEASE: Duration = Duration::from_millis(1800);
 /// `VOTER_LEASE` and then this timeout have passed. A candidate retries after the timeout alone. Both also need
 /// Pre-Vote's consent.
 const MIN_ELECTION_TIMEOUT: Duration = Duration::from_secs(1);
+/// Interval of the leader's heartbeats.
 const HEARTBEAT: Duration = Duration::from_millis(250);
 /// How long a member must be unreachable to count as permanently gone, if the configured member list does not name it.
 /// If it returns later, it is added again.

@@ -98,7 +98,7 @@ impl<A> Machine<A> {
         Self { state: Arc::new(Mutex::new(state)), applied: Arc::default(), store }
     }
 
-    /// Gives access to a state that is too large to be copied. No entry is applied meanwhile.
+    /// Calls `look` with the state under its lock, without copying it. No entry is applied meanwhile.
     ///
     /// `look` must not modify the replicated part of the state, that is, anything that a snapshot contains.
     pub fn with<T>(&self, look: impl FnOnce(&mut A) -> T) -> T {

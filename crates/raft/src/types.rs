@@ -35,8 +35,8 @@ pub type StoredMembership = alias::StoredMembershipOf<Types>;
 pub struct Term(pub u64);
 
 impl Term {
-    /// The largest step. A forgotten term is hit with a chance of 1 in 16 million, and half a billion elections still
-    /// give a number that JSON readers keep exact.
+    /// The largest step. A new term equals a forgotten one with a chance of 1 in 16 million. Even after half a billion
+    /// elections the term is below 2^53, so JSON readers keep it exact.
     const MAX_STEP: u64 = 1 << 24;
 }
 

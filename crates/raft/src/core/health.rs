@@ -14,7 +14,7 @@ pub enum StoreHealth {
     Full,
     /// The disk reports I/O errors, or has become read-only. That may pass, at the latest when it is mounted again.
     Unavailable,
-    /// A file has wrong content, or stays unreadable on a disk that works.
+    /// A file is corrupt, or stays unreadable on a disk that works.
     Damaged,
     /// The store lacks entries or a vote that the member has acknowledged.
     LostEntries,

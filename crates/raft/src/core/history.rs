@@ -1,4 +1,4 @@
-//! Decides whether two logs have the same history, from the leaders that wrote them.
+//! Decides whether two logs have the same history or have diverged, judging by the leaders that wrote them.
 //!
 //! Raft assumes that no member forgets what it has acknowledged. Once volumes are restored from snapshots, a majority
 //! may go on from an earlier point, and the members then have different committed entries. No log id is issued twice
@@ -31,7 +31,7 @@ impl History {
     pub fn lacks(&self, id: LogId) -> bool {
         match self.ends.iter().position(|end| end.index >= id.index) {
             None => true,
-            // Leaders only grow along a log, so a later entry of an earlier leader excludes `id`.
+            // Leader ids only grow along a log, so the log lacks `id` if a later entry is from an earlier leader.
             Some(0) if self.ends[0].index > id.index => self.ends[0].leader_id < id.leader_id,
             Some(at) => self.ends[at].leader_id != id.leader_id,
         }
@@ -51,13 +51,13 @@ impl History {
             || ids.any(|id| Some(id.index) <= known && self.lacks(id))
     }
 
-    /// Whether the member with this log would vote for the `candidate`: Raft's rule, and no committed entry is given
-    /// up.
+    /// Whether the member with this log would vote for the `candidate`. The candidate's log must be at least as up to
+    /// date, as Raft requires, and must not lack an entry that this one knows to be committed.
     pub fn would_elect(&self, candidate: &Self) -> bool {
         candidate.last() >= self.last() && !candidate.lacks_committed_of(self)
     }
 
-    /// Whether one of the two members would vote for the other.
+    /// Whether one of the two members would vote for the other. If neither would, their logs have diverged.
     pub fn can_agree_with(&self, other: &Self) -> bool {
         self.would_elect(other) || other.would_elect(self)
     }
@@ -89,7 +89,7 @@ impl History {
         Self { ends: earlier.copied().chain([last]).collect(), committed: None }
     }
 
-    /// Removes the entries after `last`, or all.
+    /// Removes the entries after `last`, or all entries if it is `None`.
     pub fn truncate(&mut self, last: Option<LogId>) {
         self.ends = last.map(|last| self.until(last).ends).unwrap_or_default();
     }

@@ -27,6 +27,7 @@ pub struct Acknowledgements {
     /// Each member's match index, and the sequence number of the reply that first reported it. Of two members with the
     /// same index, the one that replied first compares as greater.
     matched: BTreeMap<NodeId, (u64, Reverse<u64>)>,
+    /// Number of replies with a match index so far, which gives each its sequence number.
     answers: u64,
     /// Samples of the leader's commit index with their times, oldest first.
     commits: VecDeque<(u64, Moment)>,

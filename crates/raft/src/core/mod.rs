@@ -2,9 +2,9 @@
 //!
 //! It decides how long a leader's lease lasts, which member bootstraps a cluster, which voters are removed, when a
 //! member without a leader is ready, which follower gets its entries in batches, and how far the log may be purged. For
-//! recovery, it decides whether a broken log is an interrupted write or damage, how healthy a member is, whether two
-//! logs have the same history, which store is best to recover from, whether a cluster may be replaced, and which
-//! cluster has replaced another.
+//! recovery, it decides whether a broken log is an interrupted write or corruption, how healthy a member is, whether
+//! two logs have diverged, which store is best to recover from, whether a cluster may be replaced, and which cluster
+//! has replaced another.
 
 mod batching;
 mod bootstrap;

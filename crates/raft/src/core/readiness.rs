@@ -12,7 +12,7 @@ use super::{Answer, Moment, majority};
 /// Time allowed for an election. Members that can elect a leader at all do so within it.
 const ELECTIONS: Duration = Duration::from_secs(10);
 /// How long to wait for an unreachable member that the quorum needs, while a majority of the members answers.
-/// Kubernetes waits equally long for a lost node.
+/// Kubernetes waits equally long before it evicts the pods of a failed node.
 const RETURN: Duration = Duration::from_mins(5);
 
 /// Tracks for how long a member has found no leader, and whether one can still be expected.

@@ -56,7 +56,7 @@ pub struct Report {
     pub holdings: Option<Holdings>,
     /// Whether the store's cluster has been replaced by another one.
     pub is_outdated: bool,
-    /// Whether this member and the one that collects the reports have different histories, as after a restore of
+    /// Whether the logs of this member and of the one that collects the reports have diverged, as after a restore of
     /// volumes. Neither would then vote for the other.
     pub has_other_history: bool,
 }

@@ -1,4 +1,5 @@
-//! Decides whether an unreadable record in the write-ahead log is a torn write, which a crash interrupted, or damage.
+//! Decides whether an unreadable record in the write-ahead log is a torn write, which a crash interrupted, or
+//! corruption.
 //!
 //! Only the last append can be torn. That leaves a file that is too short, or sectors of zeros. An append can have
 //! several *rows*, the records that each hold one log entry. Sectors reach the disk in any order, so intact rows of

@@ -32,10 +32,11 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(50);
 /// After this long without activity of openraft's core, the node assumes that its disk hangs, and fails.
 const MAX_SILENCE: Duration = Duration::from_secs(30);
-/// The time between two checks counts as silence only up to this, so that a suspended process does not reach the limit.
+/// At most this much of the time between two checks counts toward `MAX_SILENCE`, so that a process that was suspended
+/// does not fail when it resumes.
 const MAX_COUNTED: Duration = Duration::from_millis(200);
 /// A node that is the only voter of its cluster fails once another cluster's leader has been sending it appends for
-/// this long. That shows that the node bootstrapped its own cluster by mistake.
+/// this long. That shows that the node bootstrapped its own cluster by mistake, which is a split brain.
 const CLAIM_LIMIT: Duration = Duration::from_secs(3);
 
 /// Why a node stops itself.
@@ -207,6 +208,7 @@ impl LeadershipTask {
     }
 }
 
+/// Whether the cluster has exactly one voter.
 fn is_alone(metrics: &Metrics) -> bool {
     metrics.membership_config.membership().voter_ids().count() == 1
 }

@@ -15,6 +15,7 @@ use crate::node::Node;
 use crate::types::{Contact, LogId, Metrics, NodeId};
 use crate::{LEADER_LEASE, MIN_ELECTION_TIMEOUT};
 
+/// How long the leader keeps asking other members to take over.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Pause after a failed request to take over.
 const RETRY: Duration = Duration::from_millis(250);

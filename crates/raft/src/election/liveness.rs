@@ -28,6 +28,7 @@ struct Claim {
     last: Moment,
 }
 
+/// The node's signs of life, and the other state that elections and readiness depend on.
 #[derive(Debug, Default)]
 struct Signs {
     /// When the core last showed that it runs.
@@ -168,7 +169,7 @@ impl Liveness {
         self.signs.lock().acknowledgements.since(self.now().saturating_sub(time)).any(|it| it == member)
     }
 
-    /// Whether a majority has lately accepted this node, `leader`, as the leader of `term`.
+    /// Whether a majority has accepted this node, `leader`, as the leader of `term` within the last `LEADER_LEASE`.
     pub fn has_quorum(&self, term: u64, leader: NodeId) -> bool {
         let (signs, now) = (self.signs.lock(), self.now());
         let configs = signs.members.membership().get_joint_config();

@@ -55,7 +55,7 @@ impl PreVoteTask {
             comparison.attempt(&self.node).await?;
             let mut may_stand = pin!(self.may_stand());
             let prompt = tokio::time::timeout(CHECK_INTERVAL, &mut may_stand).await;
-            // The previous result must not stay in force while a silent member is awaited.
+            // Elections are off while an unreachable member delays the result, because the previous result is stale.
             elections.elect(prompt == Ok(true));
             if prompt.is_err() {
                 elections.elect(may_stand.await);
@@ -68,8 +68,8 @@ impl PreVoteTask {
     /// Probes all configured members, so that a node whose volume was restored learns what it has missed.
     ///
     /// If its log names it as the only voter, it needs nobody's answer for an election. It then gives members that are
-    /// still starting [`PATIENCE`] to answer, unless it has just been forced to go on alone, or its service regularly
-    /// shrinks to one voter.
+    /// still starting [`PATIENCE`] to answer, unless it was started with `--force-new-cluster`, or its service
+    /// regularly shrinks to one voter.
     async fn ask_all(&self) -> Result<(), BoxError> {
         let (node, others) = (&self.node, self.node.local().addresses.others());
         if !node.local().had_log() || others.is_empty() {

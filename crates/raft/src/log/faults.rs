@@ -53,6 +53,7 @@ impl Faults {
         self.note(&io::Error::new(error.kind(), format!("{}: {error}", path.display())));
     }
 
+    /// Copies the faults of `other`, which replace known ones of the same kind.
     pub(crate) fn take_from(&self, other: &Self) {
         let theirs = other.0.lock().clone();
         self.0.lock().extend(theirs);

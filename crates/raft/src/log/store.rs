@@ -113,7 +113,7 @@ pub enum Origin {
     StandIn,
 }
 
-/// Waits until a simulated disk has finished its work.
+/// A function that waits until a simulated disk has finished its pending I/O.
 pub type Settling = Arc<dyn Fn() -> BoxFuture<'static, ()> + Send + Sync>;
 
 #[derive(Clone)]
@@ -133,6 +133,7 @@ pub struct Store {
     shared: Arc<Shared>,
     faults: Faults,
     origin: Origin,
+    /// The callback that [`Store::when_done`] has registered.
     done: Option<Arc<dyn Fn(Work, Duration) + Send + Sync>>,
 }
 

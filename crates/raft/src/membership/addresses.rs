@@ -50,12 +50,12 @@ pub struct Addresses {
 }
 
 impl Addresses {
-    /// Creates the address book of the member `own_name`. `listed` is the member list from `--initial-cluster`.
+    /// Creates the address book of the member `own_name`. `listed` is the configured member list.
     pub fn new(own_name: String, listed: Members) -> Self {
         Self { own_name, listed, unlisted: Mutex::default(), direct: Mutex::default() }
     }
 
-    /// Whether `--initial-cluster` names the member.
+    /// Whether the configured member list names the member.
     pub fn lists(&self, name: &str) -> bool {
         self.listed.contains_key(name)
     }

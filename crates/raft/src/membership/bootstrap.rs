@@ -54,7 +54,9 @@ pub struct MembershipTask {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Warning {
+    /// A majority of the voters has lost its logs.
     LostMajority,
+    /// The log of another member has diverged from this node's.
     OtherHistory,
 }
 
@@ -201,8 +203,8 @@ impl MembershipTask {
     /// Joins the leader's cluster, bootstraps a new one, or waits. Only for a node without a log.
     async fn bootstrap_or_join(&mut self, others: &[Probed]) -> Result<(), BoxError> {
         let options = self.node.options();
-        // A member that has discarded a damaged log is waiting for a leader too. Only with `--force-new-cluster` does
-        // it count as a member without a cluster.
+        // A member that has discarded a damaged log normally counts as belonging to a cluster. With
+        // `--force-new-cluster` it counts as a member without a log.
         let is_empty = |other: &Probed| other.state.as_ref().is_some_and(|state| state.had_log && !state.stops);
         let answer = |other| if options.force_new_cluster && is_empty(other) { Answer::Blank } else { other.answer() };
         let answers = others.iter().map(|other| (other.member.name.as_str(), answer(other))).collect();
@@ -278,8 +280,8 @@ impl MembershipTask {
     }
 
     /// Checks whether a majority of the cluster is permanently lost. If so, fails if the log is only in memory, and
-    /// otherwise logs a warning. A member that answers with another node id has lost its log, and its vote. One with
-    /// another history counts as lost too.
+    /// otherwise logs a warning. A member that answers with another node id has lost its log, and its vote. One whose
+    /// log has diverged from this node's counts as lost too.
     fn check_majority(&self, others: &[Probed]) -> Result<(), MajorityLost> {
         // A member that cannot use its store may still get it back.
         let usable =
@@ -303,7 +305,8 @@ impl MembershipTask {
         Ok(())
     }
 
-    /// Returns the members that neither would vote for this node nor would get its vote, and warns of them.
+    /// Returns the names of the members whose logs have diverged from this node's, and logs a rate-limited warning.
+    /// Such a member and this node would not vote for each other.
     fn disagreeing<'a>(&self, others: &'a [Probed]) -> Vec<&'a String> {
         let disagrees = |other: &&Probed| other.state.as_ref().is_some_and(|state| self.node.peers().disagrees(state));
         let members: Vec<_> = others.iter().filter(disagrees).map(|other| &other.member.name).collect();

@@ -152,7 +152,7 @@ impl MembershipChanges {
     async fn remove_lost(&self, node: NodeId) -> Result<(), Status> {
         let lost = self.lost_voters(node).await?;
         let _changing = self.changing.lock().await;
-        // Others may have joined meanwhile, and continue.
+        // The membership is read only now, because members that have joined meanwhile count toward the quorum.
         let members = self.members().await?;
         let gone = losing_votes(&members.voter_ids().collect(), &lost);
         if gone.is_empty() { Ok(()) } else { self.remove_from(&members, &gone).await }
@@ -188,8 +188,8 @@ impl MembershipChanges {
 
     /// Removes all node ids with the name of `damaged`, so that this member may discard its store. Refuses if the
     /// leader's store is damaged too, or the member does not confirm its damage. Also refuses to remove a voter if
-    /// another voter or configured member is missing, and the remaining reachable voters are no majority of all of
-    /// them.
+    /// another voter or configured member is missing, and the remaining reachable voters are not a majority of all
+    /// voters and configured members.
     pub(crate) async fn remove_damaged(&self, damaged: &Member) -> Result<(), Status> {
         let (peers, _changing) = (&self.peers, self.changing.lock().await);
         let asked = peers.liveness.now();

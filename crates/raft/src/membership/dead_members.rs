@@ -1,7 +1,7 @@
 //! Removes members that are permanently gone: they do not answer, and the leader's configured member list lacks them.
 //!
-//! An unreachable member may return, so this task does not remove it while that list names it, or while the `Roster`
-//! wants it. The task also completes membership changes that an earlier leader began.
+//! An unreachable member may return, so this task does not remove it while that list names it, or while the service's
+//! `Roster` of desired members does. The task also completes membership changes that an earlier leader began.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

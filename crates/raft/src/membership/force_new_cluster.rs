@@ -1,5 +1,5 @@
 //! The safety check of `--force-new-cluster` for a member with a log. It probes the other members first, so that the
-//! flag does not split a cluster that is still alive.
+//! flag causes no split brain in a cluster that is still alive.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -27,7 +27,7 @@ pub async fn is_lost(peers: &Peers, members: &Membership) -> bool {
             // A leader that has just lost its quorum still claims to lead until its lease expires.
             OldCluster::Lives if waited > LEADER_LEASE => return false,
             OldCluster::Unknown if waited >= peers.local.addresses.patience() => return true,
-            // No event signals that a member is found.
+            // Polls, because no event signals that a member has become reachable.
             OldCluster::Lives | OldCluster::Unknown => tokio::time::sleep(RETRY).await,
         }
     }

@@ -18,7 +18,7 @@ pub struct Options {
     /// The configured member list: addresses by name, including this member's. It is used to find peers. Quorums are
     /// counted from the membership in the Raft log instead.
     pub members: Members,
-    /// How members are found whose names DNS resolves to outdated addresses.
+    /// How to reach members whose DNS records are stale.
     pub discovery: Discovery,
     /// When the leader removes voters.
     pub shrinking: Shrinking,

@@ -58,7 +58,7 @@ impl Node {
                     tracing::info!("stopping while still a voter: no other member continues");
                     return;
                 }
-                // No event signals that a leader can remove this member.
+                // Polls, because no event signals that a leader is able to remove this member.
                 tokio::time::sleep(RETRY).await;
             }
         };
@@ -77,7 +77,8 @@ impl Node {
         join_all(answers).await.contains(&true)
     }
 
-    /// Like [`Node::shutdown`]. Also tries to record where the log ends, so that the next start notices a loss.
+    /// Like [`Node::shutdown`]. Also tries to record where the log ends, so that the next start notices if entries are
+    /// missing.
     pub async fn close(&self) {
         self.shutdown().await;
         if !matches!(tokio::time::timeout(STOP_TIMEOUT, self.store().close()).await, Ok(Ok(()))) {
@@ -91,7 +92,7 @@ impl Node {
         self.store().synced()
     }
 
-    /// Stops Raft. Must be the last call.
+    /// Stops Raft. The node takes no part in the cluster afterwards.
     pub async fn shutdown(&self) {
         match tokio::time::timeout(STOP_TIMEOUT, self.raft().shutdown()).await {
             Ok(Ok(())) => {}

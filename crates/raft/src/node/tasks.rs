@@ -38,7 +38,7 @@ impl Tasks {
         Self { membership: MembershipTask::new(node.clone()), node, leadership, has_campaigns: false }
     }
 
-    /// Adds the [`CampaignTask`].
+    /// Adds the [`CampaignTask`], which shortens a failover by starting elections early.
     pub fn with_campaigns(self) -> Self {
         Self { has_campaigns: true, ..self }
     }

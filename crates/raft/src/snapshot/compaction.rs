@@ -1,5 +1,5 @@
-//! Bounds the memory and the log of a member whose state machine is on disk. It triggers a checkpoint when
-//! too much is unsaved or the log has grown, and purges the entries that they cover.
+//! Bounds the memory and the log of a member whose state machine is on disk. It triggers a checkpoint when too much is
+//! unsaved or the log has grown, and purges the entries that the checkpoint covers.
 
 use std::convert::Infallible;
 use std::sync::Arc;

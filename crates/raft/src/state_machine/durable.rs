@@ -1,7 +1,8 @@
 //! The interface of a state machine that persists itself on disk, because it may be larger than memory.
 //!
 //! The state's own *checkpoints*, which write the applied changes to its volume, serve as Raft's snapshots. A
-//! [`Store`](crate::Store) of format 1, which may have a snapshot of the whole state, is converted by the first one.
+//! [`Store`](crate::Store) of format 1, which may have a snapshot of the whole state, is converted when the first
+//! checkpoint is written.
 
 use bytes::Bytes;
 use runtime::BoxError;

@@ -68,7 +68,8 @@ pub fn read_history(history: &wire::History) -> History {
     History { ends, committed: history.committed.map(read_log_id) }
 }
 
-/// Returns what a member's reply to a probe shows of its log. A stand-in reports at most its last entry.
+/// Returns the history of a member's log from its reply to a probe. A member that cannot use its store reports at most
+/// its last entry.
 pub fn history_in(state: &wire::ProbeReply) -> History {
     let last = || state.holdings.iter().filter_map(|holdings| holdings.last).map(read_log_id).collect();
     state.history.as_ref().map_or_else(|| History { ends: last(), committed: None }, read_history)

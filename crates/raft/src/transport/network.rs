@@ -40,8 +40,9 @@ impl Peers {
         within(limit, self.transport.send(&address, self.with_history(self.local.request_to(to, body)))).await
     }
 
-    /// Adds this node's history to the messages with which it can take over another member's log. A follower that has
-    /// just accepted an append has compared it already.
+    /// Adds the history of this node's log to appends, snapshots and vote requests, so that the receiver can detect
+    /// diverged logs. It is left out of appends to a follower that has just accepted one, and so has compared it
+    /// already.
     fn with_history(&self, request: wire::Request) -> wire::Request {
         let vote = match &request.body {
             Some(request::Body::Append(_)) if self.liveness.has_answered(request.to_node, LEADER_LEASE) => None,
@@ -75,7 +76,7 @@ impl Peers {
         }
     }
 
-    /// Whether this member answers, and belongs to no other cluster than this node.
+    /// Whether the member `to` answers, and belongs either to this node's cluster or to none.
     pub(super) async fn reaches(&self, to: &Contact) -> bool {
         let state = self.probe_node(to.node, &to.member).await;
         state.is_some_and(|state| state.cluster.is_empty() || ClusterId::parse(&state.cluster) == self.local.cluster())
@@ -143,8 +144,8 @@ impl Peers {
         }
     }
 
-    /// Notes if a voter of this cluster has a committed entry that this node lacks, and all that this node has
-    /// committed.
+    /// Records that this node has missed entries, if a voter of its cluster reports a committed entry that this node
+    /// lacks. That voter must have all entries that this node knows to be committed.
     fn note_missed_entries(&self, state: &wire::ProbeReply) {
         let may_lead = state.voters.contains_key(&state.node) && !state.stops;
         let theirs = codec::history_in(state);
@@ -157,8 +158,8 @@ impl Peers {
         }
     }
 
-    /// Whether the member that replied with `state` is of this cluster but has another history, so that neither it nor
-    /// this node would vote for the other.
+    /// Whether the member that replied with `state` is in this cluster, but its log has diverged from this node's, so
+    /// that neither would vote for the other.
     pub(crate) fn disagrees(&self, state: &wire::ProbeReply) -> bool {
         ClusterId::parse(&state.cluster) == self.local.cluster()
             && !self.store.history(|own| own.can_agree_with(&codec::history_in(state)))

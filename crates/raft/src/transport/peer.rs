@@ -58,7 +58,8 @@ pub struct Peer {
     /// The previous append, if it succeeded, had only records, and the state machine is durable. It is used to skip
     /// messages that would only update the commit index. Always `None` for heartbeats, which use a separate `Peer`.
     last_records: Option<SentRecords>,
-    /// What is added to the timeout of an append for the member's disk: twice the time that the previous entries took.
+    /// Extra time in the timeout of an append, for the member's slow disk. It is twice the time that the previous
+    /// append with entries took, up to `DISK_TIMEOUT`.
     patience: Duration,
 }
 
@@ -148,7 +149,8 @@ impl Peer {
         let (limit, sent) = (append_limit(prost::Message::encoded_len(&request)) + self.patience, Instant::now());
         let reply = self.call(request::Body::Append(request), limit).await;
         if !rpc.entries.is_empty() {
-            // A member that answers heartbeats is only slow. A silent one may be back at another address at any moment.
+            // A member that answers heartbeats is only slow. An unreachable one may be back at another address at any
+            // moment.
             let is_there = reply.is_ok() || self.peers.liveness.has_answered(self.target.node, 2 * HEARTBEAT);
             self.patience = if is_there { DISK_TIMEOUT.min(2 * sent.elapsed()) } else { Duration::ZERO };
         }

@@ -48,7 +48,7 @@ pub async fn bind(address: &str) -> Result<TcpListener, BoxError> {
             Err(error) => tracing::debug!(%error, address, "Raft address cannot be bound"),
         }
         let wait = rand_10::random_range(BIND_WAIT_MS);
-        // No event signals that the address is free.
+        // Polls, because no event signals that the address has become available.
         tokio::time::sleep(Duration::from_millis(wait)).await;
     }
 }

@@ -59,8 +59,9 @@ pub struct PeerService {
 
 /// What a request says about its sender.
 struct Sender {
-    /// `None` if this member has just accepted the sender's append.
+    /// The history of the sender's log. It is `None` if this member has just accepted an append from the sender.
     history: Option<History>,
+    /// The sender has not heard from a majority within the leader's lease.
     lacks_quorum: bool,
 }
 
@@ -194,8 +195,8 @@ impl PeerService {
         Some(Holdings { cluster: self.local.cluster().filter(|_| log.last_log.is_some()), last: log.last_log, missing })
     }
 
-    /// Checks that a leader has the entries that this member knows to be committed. `ids` are some of that leader's
-    /// entries.
+    /// Detects diverged logs by checking that a leader has the entries that this member knows to be committed. `ids`
+    /// are some of that leader's entries.
     ///
     /// A leader without them can be elected after volumes were restored, and this store may have their only copy. If a
     /// majority follows that leader, this store is permanently barred from Raft. Otherwise only the request is refused,
@@ -206,13 +207,15 @@ impl PeerService {
         sender: &Sender,
         ids: impl Iterator<Item = LogId>,
     ) -> Result<(), Status> {
-        // A late message of the leader that wrote the committed entry may be older than that entry.
+        // Only earlier leaders' entries count, because a delayed message of the leader that wrote the committed entry
+        // may predate that entry.
         let contradicted = self.store.history(|own| {
             let committed = own.committed.filter(|id| id.leader_id < vote.leader_id)?;
             own.is_contradicted(sender.history.as_ref(), ids).then_some(committed)
         });
         let Some(LogId { index, .. }) = contradicted else { return Ok(()) };
-        // A deposed leader lacks later entries without any fault, and must learn of the higher vote.
+        // It is normal for a deposed leader to lack later entries. Let its request pass, so that it learns of the
+        // higher vote.
         if !self.raft.with_raft_state(move |state| vote >= *state.vote_ref()).await.map_err(stopped)? {
             return Ok(());
         }
@@ -283,7 +286,7 @@ impl PeerService {
         Ok(codec::vote_reply(&reply))
     }
 
-    /// Delays a `candidate` until this member may vote, if it has told Pre-Vote that it has no leader.
+    /// Delays a `candidate` until this member may vote, unless it still follows a leader.
     ///
     /// openraft's lease for the last leader can last a little longer, for example after a start. A refusal would then
     /// cost an election timeout, because the next candidate may draw a lower term than the refused one.

@@ -91,7 +91,7 @@ impl<F: Follower> UplinkTask<F> {
                 {
                     tracing::debug!(error = %status, leader, "connection to the leader ended");
                 }
-                // No event signals that a leader accepts followers.
+                // Polls, because no event signals that a leader accepts followers.
                 tokio::time::sleep(wait).await;
             };
             tokio::select! {

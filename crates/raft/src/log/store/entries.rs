@@ -132,6 +132,7 @@ impl Store {
         self.write(Durability::Immediate, |write| Ok(write.open_table(LOG)?.retain_in(since.., |_, _| false)?))
     }
 
+    /// Durably purges the entries up to and including `last`.
     pub(super) fn drop_until(&self, last: LogId) -> Io<()> {
         self.write(Durability::Immediate, |write| {
             write.open_table(LOG)?.retain_in(..=last.index, |_, _| false)?;

@@ -105,7 +105,8 @@ impl Store {
         let raise = || -> Io<()> {
             let folder = self.shared.folder.as_deref().filter(|_| self.wal().is_none());
             let wal = folder.map(Wal::create).transpose()?;
-            // Release d72941c6 serves its checkpoint only if it finds a snapshot without metadata here.
+            // The release built from commit d72941c6 serves its checkpoint only if it finds a snapshot without metadata
+            // here. This placeholder keeps a rollback to it working.
             let placeholder = wire::Snapshot { meta: None, state: format!("format {format}").into() };
             self.write(Durability::Immediate, |write| {
                 let mut meta = write.open_table(META)?;

@@ -26,8 +26,8 @@ use crate::types::{Entry, LogId, StorageError, Types, Vote};
 const UNTIL_STORED: Duration = Duration::from_hours(1);
 
 impl Store {
-    /// Whether the disk is storing a vote. That also holds for as long again afterwards, which gives the next member in
-    /// the election time to begin its own write.
+    /// Whether this member is writing a vote to its disk. It stays true after the write for as long as the write took,
+    /// up to `HANGS_AFTER`, which gives the next member in the election time to begin its own write.
     pub(crate) fn is_voting(&self) -> bool {
         self.shared.voting_until.lock().is_some_and(|until| Instant::now() < until)
     }
@@ -50,8 +50,8 @@ impl Store {
         Ok(entries)
     }
 
-    /// The term and the index of the last entry. Of a cluster's members, the one with the highest has all that is
-    /// committed. Blocks.
+    /// Returns the term and the index of the last entry. The member of a cluster with the highest pair has all
+    /// committed entries. Blocks.
     pub fn position(&self) -> Result<(u64, u64), StorageError> {
         // Only a replay reads the write-ahead log of a stopped member.
         let mut last = self.log_state().map_err(|error| self.failed(error))?.last_log_id;

@@ -27,7 +27,7 @@ pub enum OpenError {
         #[source]
         source: Box<redb::Error>,
     },
-    /// The log has a fault that no crash explains.
+    /// The log is corrupt in a way that no crash explains.
     #[error("raft log {path} is damaged: {what}")]
     Damaged {
         /// Path of the folder.
@@ -46,7 +46,7 @@ pub enum OpenError {
         /// The newest format of this release.
         supported: u32,
     },
-    /// The file was copied or restored without its folder.
+    /// The database file was copied or restored without the folder of its write-ahead log.
     #[error("the store has format {format}, but its log {path} is missing")]
     LogMissing {
         /// Path of the folder.

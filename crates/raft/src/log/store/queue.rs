@@ -27,10 +27,12 @@ pub struct Queue {
 }
 
 impl Queue {
+    /// Returns the first write error, if there was one.
     pub fn outcome(&self) -> io::Result<()> {
         self.failure.as_ref().map_or(Ok(()), |error| Err(io::Error::new(error.kind(), error.to_string())))
     }
 
+    /// Takes the next batch and marks the writer as busy, or marks it as idle if there is none.
     pub fn take(&mut self) -> Option<Batch> {
         self.busy_since = self.next.is_some().then(Instant::now);
         self.next.take()

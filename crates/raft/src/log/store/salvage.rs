@@ -52,8 +52,8 @@ impl Remains {
         let mut remains = catch_unwind(|| read_file(file)).ok().and_then(Result::ok).unwrap_or_default();
         let folder = Store::log_folder(file);
         remains.has_folder |= folder.exists();
-        // The redb file holds the jobs only while there is no log folder. Verification cannot tell which of its bytes
-        // are wrong, so the whole file is suspect.
+        // The redb file holds the service's state only while there is no log folder. Verification cannot tell which of
+        // its bytes are wrong, so the whole file is suspect.
         if !remains.has_folder && Store::verify_file(file).is_err() {
             remains.faults.push(format!("parts of {}; jobs from it may have wrong content", file.display()));
         }

@@ -23,6 +23,7 @@ pub struct TornTail {
     pub bytes: Vec<u8>,
 }
 
+/// How the records of a log file end: intact, or at the byte offset of a torn write or of corruption.
 #[derive(Debug, PartialEq, Eq)]
 pub enum End {
     Whole,

@@ -76,8 +76,8 @@ impl Store {
         self.mark(TORN, true).map(|()| self.faults.found(torn()))
     }
 
-    /// Marks a log that has lost the entries after the index `last` as torn, unless they are known to be
-    /// unacknowledged.
+    /// Marks the log as torn after it has lost the entries after the index `last`, unless those are known never to have
+    /// been acknowledged.
     pub(super) fn doubt_after(&self, last: Option<u64>) -> Io<()> {
         let has_all_synced = self.shared.synced_before.is_some_and(|synced| Some(synced) <= last);
         if has_all_synced { Ok(()) } else { self.set_torn() }

@@ -183,7 +183,8 @@ impl StoppedWal {
     }
 }
 
-/// A row begins with its type, its id, and the length of its content.
+/// The layout of a row's header: the record type, an id of `ID_BYTES`, and the length of the content. `ROW_HEADER` is
+/// their total size in bytes.
 pub(super) const ROW_TYPE: [u8; 4] = 1_u32.to_be_bytes();
 pub(super) const ID_BYTES: usize = 16;
 pub(super) const ROW_HEADER: usize = 24;
