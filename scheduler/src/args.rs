@@ -192,7 +192,7 @@ pub struct Environment {
     pub identity: IdentityEnvironment,
     pub host_ip: Option<String>,
     pub restart: Restart,
-    /// The index of the last entry that was synced to the store before that restart, if it is known.
+    /// The index of the last entry that was synced to the store before the process restarted in place, if it is known.
     pub synced: Option<u64>,
 }
 
@@ -251,13 +251,13 @@ pub struct Config {
     pub placement: PlacementOptions,
     /// SPIFFE ID of all replicas.
     pub identity: SpiffeId,
-    /// `None` without mTLS.
+    /// How to get this replica's certificate from sentry. `None` without mTLS.
     pub workload: Option<WorkloadOptions>,
-    /// `None` outside Kubernetes.
+    /// How to reach the API server. `None` outside Kubernetes.
     pub kube: Option<KubeArgs>,
     /// Whether the scheduler may run as root.
     pub root_allowed: bool,
-    /// Why the process has started again, if it has.
+    /// Why the process has restarted in place, if it has.
     pub restart: Restart,
     /// The index of the last entry that was synced to the store before that restart, if it is known.
     pub synced: Option<u64>,
@@ -270,9 +270,9 @@ pub struct PlacementOptions {
     /// The placement settings. They apply even without `--placement-enabled`, because this replica may be the leader of
     /// others that have that flag.
     pub settings: Settings,
-    /// `--placement-port`.
+    /// The port for the protocol of the placement service, from `--placement-port`.
     pub port: Option<u16>,
-    /// `--placement-leader-address`.
+    /// The address that leads to any replica, from `--placement-leader-address`.
     pub address: Option<Arc<str>>,
 }
 

@@ -104,8 +104,8 @@ pub struct Hub {
     /// When a sidecar's stream last ended.
     stream_ended: Option<Instant>,
     leader_link: LeaderLink,
-    /// Set when this replica reconnects after a long time without a leader: the period in which the same outage may
-    /// also have broken its sidecars' streams.
+    /// Set when this replica reconnects after a long time without a leader. It is the period in which the same outage
+    /// may also have broken its sidecars' streams.
     absence: Option<Range<Instant>>,
     followers: Followers,
     /// `None` unless this replica leads.

@@ -1,5 +1,5 @@
-//! The RPC through which `kubectl dapr` asks a replica for what the stored jobs do not show: which jobs were given up,
-//! roughly when jobs were stored, and which hash places the actors of a namespace.
+//! The RPC through which `kubectl dapr` asks a replica for what the stored jobs do not show: which jobs have exhausted
+//! their retries, roughly when jobs were stored, and which hash places the actors of a namespace.
 
 use std::sync::Arc;
 use std::time::Duration;

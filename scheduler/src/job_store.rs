@@ -156,8 +156,8 @@ impl JobStore {
         Ok(self.hub.sidecars_reconnect() && self.get(&new.key).await?.is_some_and(|job| may_repeat(new, &job.spec)))
     }
 
-    /// The record that removes the job with this key, if upstream would have deleted it by now, so that its app may use
-    /// the name again.
+    /// Returns the record that deletes the job with this key, if the job is stored only for retries that upstream would
+    /// not make. Upstream would have deleted it by now, so its app may use the name again.
     pub async fn removal_if_kept_for_retries(&self, key: Arc<str>) -> Result<Option<JobRecord>, Refusal> {
         let now = self.now();
         self.search(move |jobs| {

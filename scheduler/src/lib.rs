@@ -142,7 +142,8 @@ pub async fn run(config: Config) -> Result<(), BoxError> {
     let Some(restart) = restart_after(&error, &faults).filter(|_| !is_stopped.load(Ordering::Relaxed)) else {
         return Err(error.into());
     };
-    // A stand-in has not used the store, so what the process before it knew still holds.
+    // A process that could not open its store ran on a placeholder, so the index from the process before it still
+    // holds.
     let synced = if origin == Origin::StandIn { synced_before } else { node.synced() };
     Err(format!("cannot restart the process ({restart}): {}", restart.exec(synced)).into())
 }
@@ -365,8 +366,8 @@ fn admission(config: &Config) -> Admission {
         .streams(CALLS_PER_CONNECTION)
         .requests(CALLS, FREE_CALLS)
         .with_bursts(&grpc::REQUEST_STREAMS)
-        // One namespace may use two thirds of this limit on partly received requests, which then equals its memory
-        // budget.
+        // One namespace may use two thirds of this limit on partly received requests, so the limit is 1.5 times the
+        // memory budget of a namespace.
         .request_bytes(grpc::budget_for(config.store.max_job_size) / 2 * 3)
 }
 

@@ -65,11 +65,14 @@ pub struct Metrics {
     bulk_deleted: Counter,
     triggered: Family<Kind, Counter>,
     failed: Family<Kind, Counter>,
+    /// Due jobs that had no stream, and deliveries that ended without a result.
     undelivered: Family<Kind, Counter>,
+    /// Ticks whose retries are exhausted.
     given_up: Family<Kind, Counter>,
     pub without_sidecar: WithoutSidecar,
     latency: Family<Kind, Histogram>,
     errors: Family<OfReason, Counter>,
+    /// Counts the messages and fields from sidecars that this release does not know.
     pub unknown: UnknownMessages,
     /// The metrics of concurrency limits, which only the leader reports.
     pub limits: Limits,
@@ -80,11 +83,15 @@ pub struct Metrics {
     voters: Gauge,
     missing_voters: Gauge,
     lag_seconds: Gauge,
-    /// 1 while the jobs of upstream's scheduler cannot be taken over.
+    /// 1 while the migration of the jobs from upstream's scheduler keeps failing.
     pub takeover_blocked: Gauge,
+    /// Counts each time that the leader finds a job whose schedule cannot be parsed, and which is thus never delivered.
     pub parked: Counter,
+    /// The version of the store's format.
     format: Gauge,
+    /// Number of upstream's jobs that the migration skipped as unusable.
     omitted: Gauge,
+    /// Number of apps and actor types that have used more than 80 % of their quota.
     almost_full: Gauge,
 }
 
@@ -175,6 +182,7 @@ impl Metrics {
         self.lag_seconds.set(i64::try_from(status.lag_seconds).unwrap_or(i64::MAX));
     }
 
+    /// Sets the gauges `format`, `omitted` and `almost_full`; see these fields.
     pub fn report_store(&self, format: u32, omitted: u64, almost_full: usize) {
         self.format.set(format.into());
         self.omitted.set(i64::try_from(omitted).unwrap_or(i64::MAX));

@@ -31,7 +31,7 @@ pub struct NamespacesTask {
 }
 
 impl NamespacesTask {
-    /// `client` should not retry by itself.
+    /// Creates the task. `client` should not retry by itself, because the watch and the clean-up do their own retries.
     pub fn new(client: Client, jobs: JobStore) -> Self {
         Self { client, jobs }
     }

@@ -1,5 +1,6 @@
-//! Takes over the jobs that upstream's Go scheduler left in the data folder of its embedded etcd
-//! (`docs/compatibility/scheduler.md#the-data-folder`). That folder is only read, never changed.
+//! The *takeover* is the data migration from upstream: it imports the jobs that upstream's Go scheduler left in the
+//! data folder of its embedded etcd (`docs/compatibility/scheduler.md#the-data-folder`). That folder is only read,
+//! never changed.
 //!
 //! | module | contents |
 //! |---|---|

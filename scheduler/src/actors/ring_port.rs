@@ -36,7 +36,7 @@ pub struct RingPort {
 }
 
 impl RingPort {
-    /// `main` is the admission of the port for jobs.
+    /// Creates the server. `main` limits the connections of the port for jobs, and its metrics count this port's too.
     pub fn new(config: &Config, port: u16, main: &Admission, service: RingService) -> Self {
         let app_id = ControlPlaneService::Placement.app_id();
         let workload = config.workload.clone().map(|own| WorkloadOptions { app_id, ..own });

@@ -124,9 +124,10 @@ impl Sidecars {
         (!known.capable.is_empty() || self.0.has_ring_port, known.addresses.keys().take(MAX_PROBED).cloned().collect())
     }
 
-    /// Whether this peer seems to lack `ReportActorTypes`: its job streams say so, or it has none here and keeps asking
-    /// for the ring although the lists tell sidecars to use the scheduler (`is_advertised`). Peers without an identity
-    /// cannot be told apart, so they always do.
+    /// Whether to treat this peer as a sidecar before 1.19, which needs the ring protocol. That is so if its job
+    /// streams say so, or if it has none here and keeps connecting although the lists tell sidecars to use the
+    /// scheduler's own protocol (`is_advertised`). It is always so for a peer without an identity, because those cannot
+    /// be told apart.
     pub(super) fn needs_ring(&self, peer: &Peer, is_advertised: bool) -> bool {
         let (origin, mut known) = (origin(peer), self.0.known.lock());
         if origin.is_none() || known.is_older(&origin) {

@@ -97,7 +97,7 @@ pub fn prune(new: &Path, keep: NonZeroUsize) -> io::Result<()> {
     retention::surplus(&count_jobs(&backups), keep).into_iter().try_for_each(|index| fs::remove_file(&backups[index]))
 }
 
-/// Describes each of these backups after which more than half of the jobs went.
+/// Returns a warning for each of these backups whose successor has less than half as many jobs.
 pub fn describe_falls(backups: &[PathBuf]) -> Vec<String> {
     let describe = |Fall { index, before, after }| {
         format!("{} is the last backup before the jobs fell from {before} to {after}", backups[index].display())

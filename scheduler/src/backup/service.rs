@@ -49,7 +49,7 @@ impl BackupService {
             if Instant::now() > limit {
                 return Err(Refusal::NoLeader);
             }
-            // Poll, because a leader is ready only after the takeover of upstream's jobs, and nothing announces its
+            // Poll, because a leader is ready only after the migration of upstream's jobs, and nothing announces its
             // end.
             tokio::time::sleep(LEADER_CHECK).await;
         }

@@ -1,5 +1,5 @@
-//! Decides which backups of a folder are kept. A backup cannot tell lost jobs from deleted ones, so the last backup
-//! before a *fall*, in which more than half of the jobs went, outlasts the newer ones.
+//! Decides which backups of a folder are kept. A *fall* is the loss of more than half of the jobs between two backups.
+//! A backup cannot tell lost jobs from deleted ones, so the last one before a fall is kept longer than newer ones.
 
 use std::cmp::Reverse;
 use std::num::NonZeroUsize;
@@ -13,8 +13,8 @@ pub struct Fall {
     pub after: u64,
 }
 
-/// Finds the falls, the deepest first. `jobs` has the number of jobs in each backup, the oldest first, or `None` for
-/// one that cannot be read.
+/// Finds the falls, the one with the most lost jobs first. `jobs` has the number of jobs in each backup, the oldest
+/// first, or `None` for one that cannot be read.
 pub fn falls(jobs: &[Option<u64>]) -> Vec<Fall> {
     let readable: Vec<_> = jobs.iter().enumerate().filter_map(|(index, jobs)| Some((index, (*jobs)?))).collect();
     let pairs = readable.windows(2).map(|pair| Fall { index: pair[0].0, before: pair[0].1, after: pair[1].1 });

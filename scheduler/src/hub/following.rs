@@ -53,7 +53,7 @@ impl Hub {
     pub(super) fn check_absence(&mut self) {
         let Some(absence) = self.absence.take_if(|absence| absence.end <= Instant::now()) else { return };
         let is_since = |time: Option<Instant>| time.is_some_and(|time| time >= absence.start);
-        // A sidecar that has one replica is not told of changes to the others.
+        // With `--one-replica-per-sidecar`, a change of the list may not have reached this replica's sidecars.
         let got_list = !self.parts.one_replica_per_sidecar && is_since(*self.handle.relisted.lock());
         if is_since(self.stream_ended) && !got_list {
             self.listed.generation = self.listed.generation.wrapping_add(1);

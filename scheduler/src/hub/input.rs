@@ -164,7 +164,7 @@ impl HubHandle {
         self.hosts.clone()
     }
 
-    /// Lists the jobs whose last attempt failed while this replica was the leader; see [`GivenUp::list`]. They are
+    /// Lists the jobs whose retries were exhausted while this replica was the leader; see [`GivenUp::list`]. They are
     /// remembered after the leadership ends.
     pub fn given_up(&self, prefixes: &[String], now: Timestamp) -> Vec<GivenUpTick> {
         self.given_up.lock().list(prefixes, now)

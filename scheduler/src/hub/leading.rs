@@ -118,7 +118,8 @@ impl Hub {
             Command::Propose(record, rewritten) => self.writer.push(Write { rewritten, ..Write::new(&[record]) }),
             Command::GaveUp { job, was_last } => self.gave_up(&job, was_last),
             Command::Skipped { key } => {
-                // Limited apart from the namespaces, whose lines about lost ticks matter more.
+                // These lines have a rate limit of their own, so that they do not crowd out a namespace's warnings
+                // about exhausted retries.
                 if let Some(left_out) = self.leader.as_ref().and_then(|leader| leader.log.next(Arc::default())) {
                     tracing::info!(%key, left_out, "job skips its ticks: it is a workflow's janitor, or the clock has jumped");
                 }
@@ -130,6 +131,7 @@ impl Hub {
         }
     }
 
+    /// Counts, logs and remembers a tick whose retries are exhausted. `was_last` says that the job has no further tick.
     fn gave_up(&self, job: &Job, was_last: bool) {
         let jobs = self.parts.replica.machine.with(|state| state.jobs().view());
         // The dispatcher may not know yet that the job was replaced or deleted.

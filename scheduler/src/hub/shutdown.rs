@@ -8,7 +8,7 @@ pub enum Phase {
     /// No stream gets further deliveries. Done when none is in flight, and the log contains all results.
     Draining,
     /// The replica asks to be taken out of the list that sidecars get. Done when it is out, and its sidecars have
-    /// disconnected. A replica whose address outlasts it skips this phase.
+    /// disconnected. This phase is skipped unless the replica's address disappears with it, like a pod IP.
     Withdrawing,
     /// The streams have ended. Done when the leader knows that.
     Leaving,

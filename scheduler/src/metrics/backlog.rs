@@ -56,7 +56,8 @@ impl Backlog {
         Router::new().route("/backlog", get(answer)).with_state(self.clone())
     }
 
-    /// The routes without `--serve-backlog`. They refuse, because the port answers any other path with the metrics.
+    /// The routes without `--serve-backlog`. They answer 403, because otherwise the metrics would be served on this
+    /// path too.
     pub fn closed() -> Router {
         let reason = "/backlog is closed: the Helm value dapr_scheduler.serveBacklog opens it\n";
         Router::new().route("/backlog", get((StatusCode::FORBIDDEN, reason)))

@@ -14,11 +14,13 @@ use crate::replica::Replica;
 pub struct HealthMetrics {
     state: Family<[(&'static str, &'static str); 1], Gauge>,
     damaged: Gauge,
+    /// The Unix time at which this replica last dropped a torn write that may have been acknowledged, or 0.
     possible_loss: Gauge,
     pub appends: Histogram,
     pub last_repair: Gauge,
     size: Gauge,
     used: Gauge,
+    /// 1 while the volume has too little free space for new jobs.
     short: Gauge,
     clock_offset: Gauge,
 }

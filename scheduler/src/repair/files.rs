@@ -35,6 +35,7 @@ pub fn damaged_copy(store: &Path) -> PathBuf {
     store.with_added_extension("damaged")
 }
 
+/// The path of the new store to which a repair writes the readable jobs of `store`.
 pub fn salvaged(store: &Path) -> PathBuf {
     store.with_added_extension("new")
 }
@@ -78,6 +79,7 @@ pub fn last_repair(store: &Path) -> Option<Timestamp> {
     repairs(store).pop()
 }
 
+/// Whether an automatic repair may start, because there were fewer than `MAX_REPAIRS` within the last hour.
 pub fn may_repair_unasked(store: &Path) -> bool {
     let is_recent = |at: &&Timestamp| clock::now().duration_since(**at).abs() < SignedDuration::from_hours(1);
     repairs(store).iter().filter(is_recent).count() < MAX_REPAIRS

@@ -47,6 +47,7 @@ pub struct RepairTask {
     pub origin: Origin,
     /// Why this process was restarted, if it was.
     pub restart: Restart,
+    /// The value of `--auto-repair`.
     pub is_automatic: bool,
     pub hub: HubHandle,
     pub placement: Option<Placement>,
@@ -119,7 +120,7 @@ impl RepairTask {
                         return Ok(restart);
                     }
                 }
-                // Poll, because the other replicas do not announce when they can spare this one.
+                // Poll, because the other replicas do not announce when their quorum can do without this one.
                 () = self.replica.node.tick(INTERVAL) => {}
             }
         }
@@ -198,6 +199,7 @@ impl RepairTask {
         Ok(())
     }
 
+    /// Tries an automatic repair, by asking the leader to remove this replica. The error says why that cannot be done.
     async fn repair_unasked(&self, health: StoreHealth, memory: &mut Memory) -> Result<(), String> {
         let obstacle = if self.replica.node.is_alone() {
             "there is no other replica: `scheduler repair` saves what is readable"
@@ -320,6 +322,8 @@ impl RepairTask {
 }
 
 impl Command {
+    /// Takes new reports. For a replica that does not answer, keeps the last one if it was closed or waiting then, and
+    /// had reported its data or a transient fault.
     fn hear(&mut self, mut reports: Vec<Report>) {
         for silent in reports.iter_mut().filter(|report| report.role == Role::Silent) {
             let is_its_last =

@@ -50,7 +50,7 @@ pub async fn run(replica: Replica, jobs: JobStore, stop: CancellationToken) -> R
                 match rewind(&jobs).await {
                     Ok(0) => {}
                     Ok(jobs) => tracing::warn!(jobs, %from, "the clock was set back: due times of jobs are recomputed"),
-                    // Put the setback back, so that the next round tries again if this replica leads.
+                    // Record the clock's jump back again, so that the next round retries if this replica still leads.
                     Err(_) => replica.clock.has_shown(from),
                 }
             }

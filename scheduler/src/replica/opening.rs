@@ -81,7 +81,7 @@ impl Opening<'_> {
             }
             unusable(&self.config.store.folder, &error)
         };
-        // Without a store, a read-only folder is a wrong setting, and not the result of a disk's errors.
+        // If no store exists yet, a read-only folder is a misconfiguration, and not the result of disk errors.
         if is_read_only(&self.config.store.folder) && file.try_exists().is_ok_and(|exists| !exists) {
             return Err(unusable(&self.config.store.folder, &io::ErrorKind::ReadOnlyFilesystem.into()).into());
         }

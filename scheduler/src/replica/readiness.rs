@@ -1,4 +1,4 @@
-//! Serves `/readyz`, which answers 200 if there is a leader with a quorum and the takeover of upstream's jobs has
+//! Serves `/readyz`, which answers 200 if there is a leader with a quorum and the migration of upstream's jobs has
 //! ended. Its JSON body describes the replica's state.
 //!
 //! Kubernetes does not probe `/readyz`. The pod's readiness probe is `/healthz?certificate&member` (see
@@ -20,9 +20,9 @@ use crate::storage::limits::Limits;
 struct Readiness {
     #[serde(flatten)]
     status: raft::Status,
-    /// Whether the jobs of upstream's scheduler were taken over, if there were any.
+    /// Whether the jobs of upstream's scheduler were migrated, if there were any.
     complete: bool,
-    /// Number of upstream's jobs that the takeover left out as unusable.
+    /// Number of upstream's jobs that the migration skipped as unusable.
     omitted: u64,
     /// Format of the store.
     format: u32,

@@ -32,7 +32,8 @@ impl ProposalId {
 pub struct Entry {
     pub proposal: ProposalId,
     pub records: Vec<JobRecord>,
-    /// Whether this entry ends the takeover, so that the log now has all jobs of upstream's scheduler.
+    /// Whether this entry ends the data migration (the *takeover*), so that the log now has all jobs of upstream's
+    /// scheduler.
     pub is_complete: bool,
     /// If `is_complete` is set: the number of upstream's jobs that were left out as unusable.
     pub omitted: u64,
@@ -44,7 +45,8 @@ pub struct Entry {
 
 /// Encodes the header of an entry. Append the results of `write_record` to complete it.
 ///
-/// Each entry names the format, because a blank replica of release d72941c6 stays in format 1 until an entry does.
+/// Each entry names the store format, because an empty replica that runs release d72941c6 stays in format 1 until it
+/// applies such an entry.
 pub fn begin_entry(ProposalId { term, number }: ProposalId) -> Vec<u8> {
     encoded::Batch { term, number, format: FORMAT, ..encoded::Batch::default() }.encode_to_vec()
 }

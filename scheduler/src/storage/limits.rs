@@ -127,7 +127,7 @@ impl Limits {
         Quotas { total: self.flags.total.min(self.capacity()), room: self.worst().1, ..self.flags }
     }
 
-    /// Maximum bytes of jobs that can be taken over from upstream's scheduler. Memory limits this too, because they are
+    /// Maximum bytes of jobs that can be migrated from upstream's scheduler. Memory limits this too, because they are
     /// all loaded at once.
     pub fn takeover(&self) -> usize {
         self.capacity().min(memory())

@@ -98,7 +98,8 @@ impl ReplicatedState {
         &self.actor_tables
     }
 
-    /// Whether the takeover has ended: the jobs of upstream's scheduler are all included, or there were none.
+    /// Whether the data migration (the *takeover*) has ended: the jobs of upstream's scheduler are all included, or
+    /// there were none.
     pub fn is_complete(&self) -> bool {
         self.is_complete
     }

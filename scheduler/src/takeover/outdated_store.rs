@@ -16,7 +16,8 @@ use crate::storage::paths::{folder_of, former_name};
 ///
 /// A marker file beside the store records where upstream's database ended when the store was created. If that cannot be
 /// compared with the folder, the store stays in use. The marker has a second copy, so that a flipped bit does not look
-/// like a write. A checksum cannot serve for that, because release d72941c6 would read a marker with one as changed.
+/// like a write. A checksum is not used for that, because after a rollback release d72941c6 would take the checksum for
+/// a change.
 pub fn set_aside_if_outdated(store: &Path, folder: &Path) -> io::Result<()> {
     let [note, copy] = ["upstream", "upstream.copy"].map(|end| store.with_added_extension(end));
     let found = match last_write(folder) {
@@ -57,11 +58,11 @@ pub fn set_aside_if_outdated(store: &Path, folder: &Path) -> io::Result<()> {
     [note, copy].iter().filter(|file| lacks(file)).try_for_each(|file| write(file))
 }
 
-/// Cleans up beside a store in format 1, which should have no log folder. A log left by an interrupted raise of the
+/// Cleans up beside a store in format 1, which should have no log folder. A log left by an interrupted upgrade of the
 /// format is deleted. Any other log belongs to a store whose main file was removed, so its whole folder is renamed.
 pub fn set_aside_stray_folder(store: &Path) -> io::Result<()> {
     if Store::has_unused_log(store) {
-        // Raising the format was interrupted, and will start again from scratch.
+        // The upgrade of the format was interrupted, and will start again from scratch.
         fs::remove_dir_all(Store::log_folder(store))?;
     } else if Store::log_folder(store).try_exists()? {
         let former = folder_of(&former_name(store)?);

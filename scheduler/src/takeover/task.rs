@@ -1,4 +1,4 @@
-//! The leader's task that takes over the jobs of upstream's scheduler, once for the whole cluster.
+//! The leader's task that migrates (*takes over*) the jobs of upstream's scheduler, once for the whole cluster.
 //!
 //! Upstream acknowledged a write when a majority of its etcd members had it. So the leader asks every replica where the
 //! etcd log in its data folder ends, and imports the jobs of the replica with the most recent log. Requests and
@@ -36,7 +36,7 @@ struct Content {
     jobs: Parts,
 }
 
-/// Takes the jobs over, on the leader.
+/// The task that migrates upstream's jobs. It runs on every replica, but works only on the leader.
 pub struct TakeoverTask {
     pub replica: Replica,
     /// The folder of this replica.

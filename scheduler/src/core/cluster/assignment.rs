@@ -3,8 +3,9 @@
 //! Each sidecar ranks the listed replicas by rendezvous hashing, so every replica is the first choice of an equal share.
 //! All replicas compute the same ranks, and need not agree on anything else.
 //!
-//! The *sender* is the replica that sends a sidecar its lists. A sidecar that used the sender for jobs too would lose both
-//! with one silent node, and nobody could tell it where to go. So it gets its second choice if the sender is its first.
+//! The *sender* is the replica that sends a sidecar its lists of replicas. If the sidecar used the sender for jobs too,
+//! one node failure would end both, and no replica could tell the sidecar where to fail over to. So it gets its second
+//! choice if the sender is its first.
 
 use std::sync::Arc;
 

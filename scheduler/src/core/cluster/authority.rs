@@ -132,6 +132,7 @@ impl Default for Presence {
 }
 
 impl Presence {
+    /// Takes the result of one search at the uptime `now`, and returns the resulting state of the offer.
     pub fn observe(&mut self, now: Duration, sighting: Sighting) -> OfferState {
         if sighting == Sighting::Present {
             (self.state, self.missing) = (OfferState::Yielded, None);

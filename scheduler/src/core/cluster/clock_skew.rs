@@ -74,8 +74,8 @@ impl Timekeeper {
         self.others.insert(replica, (origin(theirs), theirs.uptime));
     }
 
-    /// Records the leader's word that most replicas have this time. It counts as two votes, enough to outvote the local
-    /// clock.
+    /// Records the leader's message that a majority of the replicas has this time. It counts as two votes, enough to
+    /// outvote the local clock.
     pub fn overruled(&mut self, theirs: Now) {
         for stand_in in [0, 1] {
             self.reported(stand_in, theirs);

@@ -16,8 +16,8 @@ use super::authority::{Addresses, Authority, HostList, Listed, OfferState};
 
 /// The grace period: how long the leader waits for a replica whose connection was lost before it counts as gone.
 const GRACE: Duration = Duration::from_secs(2);
-/// The grace period for a replica that fell silent without closing its connection, as on a busy node. Together with the
-/// 1.5 s that it takes to notice the silence, it counts as gone after 8 s.
+/// The grace period for a replica that stopped sending without closing its connection, as on an overloaded or failed
+/// node. Together with the 1.5 s that it takes to notice that, it counts as gone after 8 s.
 const GRACE_OF_SILENT: Duration = Duration::from_millis(6500);
 /// How long the leader delays the very first list while some configured replicas have not connected.
 const REPLICAS_WAIT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -113,7 +113,8 @@ pub struct Hosts {
     published: Addresses,
     /// The replicas that were connected recently, by address, each with its list entry and the time it was last seen.
     last_seen: BTreeMap<Arc<str>, (Listed, Duration)>,
-    /// The addresses in `last_seen` whose replicas fell silent. They get the longer grace period.
+    /// The addresses in `last_seen` whose replicas stopped sending without closing their connections. They get the
+    /// longer grace period.
     silent: BTreeSet<Arc<str>>,
     /// Whether a replica that has withdrawn is still in `published`.
     is_urgent: bool,

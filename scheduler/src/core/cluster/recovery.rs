@@ -12,8 +12,8 @@ use raft::{ClusterId, StoreHealth};
 /// replica that is the only one does not wait.
 const ELECTION: Duration = Duration::from_secs(6);
 
-/// The advice for a disk that reports errors. After a failed write, ext4 and XFS refuse all others until they are
-/// mounted again, which the restart of a container does not do.
+/// The hint for the user about a disk that reports errors. After a failed write, ext4 and XFS refuse all others until
+/// they are mounted again, which the restart of a container does not do.
 pub const REMOUNT: &str =
     "if the errors persist, delete this pod but keep its volume claim, so that the volume is mounted again";
 
@@ -41,7 +41,7 @@ pub enum Step {
     Hindered(String),
     /// Fail at once with this reason.
     Refuse(String),
-    /// Give the store up, and get the jobs from the leader.
+    /// Discard the store, and get the jobs from the leader.
     Rejoin,
     /// Close the store, so that it can be salvaged.
     Close,
@@ -49,7 +49,8 @@ pub enum Step {
     Salvage,
     /// Start a new cluster with the store as it is.
     Bootstrap,
-    /// Declare that this cluster replaces the given one, which makes that cluster's members stop.
+    /// Declare that this cluster replaces the given one, which makes that cluster's members stop and so ends a split
+    /// brain.
     Displace(ClusterId),
 }
 
@@ -70,8 +71,8 @@ impl Situation<'_> {
             _ if is_sound_voter(me) => Step::Done,
             (health, ..) if self.is_alone && health.needs_repair() => bootstrap(me),
             (_, _, None) => self.without_leader(me),
-            // All voters are damaged. Their leaders are closed one by one, so that none acknowledges a job that the
-            // best store lacks.
+            // The stores of all voters are damaged. Each leader in turn closes its store, so that none acknowledges a
+            // job that the best store lacks.
             (_, _, Some(leader)) if !self.reports.iter().any(is_sound_voter) => match me.role {
                 Role::Leads if self.new_cluster => Step::Close,
                 _ => Step::Hindered(format!("the stores of all voters are damaged: {}", start_on(leader))),
@@ -87,8 +88,8 @@ impl Situation<'_> {
         }
     }
 
-    /// The step for a sound voter that finds `other` leading a second cluster, where neither cluster is known to
-    /// replace the other.
+    /// The step in a split brain: this replica is a healthy voter, `other` leads a second cluster, and neither cluster
+    /// is known to replace the other.
     fn beside(&self, other: &Report) -> Step {
         match other.cluster {
             Some(cluster) if self.new_cluster && self.accept_loss => Step::Displace(cluster),
@@ -117,7 +118,7 @@ impl Situation<'_> {
                 health.name()
             ));
         }
-        // Terms and lengths do not show which of two histories has the newer jobs.
+        // If two logs have diverged, their terms and lengths do not show which has the newer jobs.
         if let Some(Report { name, .. }) = self.reports.iter().find(|it| it.has_other_history) {
             return Step::Refuse(format!(
                 "no replica leads, and the Raft log of {name} has diverged, as after a restore of volumes. Bring back \
@@ -150,6 +151,7 @@ impl Situation<'_> {
     }
 }
 
+/// The next step toward a new cluster from this replica's store. A damaged store is closed first, and then salvaged.
 fn bootstrap(me: &Report) -> Step {
     match me.role {
         Role::Closed => Step::Salvage,

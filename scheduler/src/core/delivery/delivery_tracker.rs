@@ -106,7 +106,7 @@ impl DeliveryTracker {
         Ok(Event::Answered { trigger, outcome })
     }
 
-    /// Whether the log contains the results of all deliveries. If a stream ends before, its results may be lost.
+    /// Whether the log contains the results of all deliveries. If a stream ends before that, its results may be lost.
     pub fn is_settled(&self) -> bool {
         self.unsettled.is_empty()
     }

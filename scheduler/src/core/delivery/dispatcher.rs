@@ -58,7 +58,8 @@ pub const SIZE_AT_ONCE: usize = 1 << 20;
 /// The default window: how many bytes of jobs the queue of one destination holds in memory. Beyond that, the latest
 /// jobs stay on disk. When less than a quarter of the window is left, another quarter is read.
 pub const WINDOW: usize = 8 << 20;
-/// The clock has jumped if it differs from the uptime by more than this since the last step.
+/// The wall clock counts as having jumped if, since the last step, it has advanced by this much more or less than the
+/// uptime.
 const JUMP: SignedDuration = SignedDuration::from_mins(1);
 
 /// The delivery state of the leader. A new one is created for each leadership.
@@ -82,7 +83,7 @@ pub struct Dispatcher {
     /// The wall clock at the last step.
     clock: Timestamp,
     uptime: Duration,
-    /// The times that the clock has left out in its last jump. It is empty after a jump back.
+    /// The range of times that the wall clock skipped in its last jump. It is empty after a jump back.
     jump: Range<Timestamp>,
     commands: Vec<Command>,
 }
@@ -383,7 +384,8 @@ impl Dispatcher {
         self.commands.push(Command::Propose(record, rewritten));
     }
 
-    /// Skips a long backlog of ticks that no app waits for: those of a janitor, and those that the clock has left out.
+    /// Returns the progress after skipping a long backlog of ticks that no app waits for, or `None` if there is none.
+    /// Such ticks are those of a workflow's janitor reminder, and those that fell into a forward jump of the clock.
     fn without_useless_ticks(&self, job: &Job, next: &Progress) -> Option<Progress> {
         let left_out = self.jump.contains(&next.tick).then_some(self.jump.end);
         job.spec.plan.without_backlog(next, if is_janitor(&job.spec) { self.clock } else { left_out? })
@@ -405,7 +407,8 @@ impl Dispatcher {
         let Some(job) = after else { return };
         self.report_if_parked(&job);
         // If this version of the job was still waiting here, its result comes from an earlier leadership. Another
-        // leader may since have delivered it again, on a stream that was not reported yet, so it is not fresh.
+        // leader may since have delivered it again, on a stream that was not reported yet, so it must be held back like
+        // any older job.
         if self.limiter.is_closed() && waited != Some(job.version) {
             self.handover.note_fresh(&job);
         }

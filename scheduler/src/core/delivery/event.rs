@@ -99,14 +99,14 @@ pub enum Command {
     /// Replicate a record, and retry until it is applied or the leadership ends. Until then its job is not delivered
     /// again. The number is the size in bytes of the stored job that applying the record rewrites.
     Propose(JobRecord, usize),
-    /// Report that a tick is given up, because its last attempt has failed. The job may be a [stub](Job::stub) without
-    /// its content.
+    /// Report that a tick is dropped, because its retries are exhausted. The job may be a [stub](Job::stub) without its
+    /// content.
     GaveUp {
         job: Arc<Job>,
         /// Whether this was the job's last tick.
         was_last: bool,
     },
-    /// Report that a job skips ticks, because it is a workflow's janitor or the clock has jumped.
+    /// Report that a job skips ticks, because it is a workflow's janitor reminder or the clock has jumped.
     Skipped { key: Arc<str> },
     /// Report that the job stays stored but is no longer delivered, because its schedule cannot be parsed.
     Parked { job: Arc<Job>, error: ScheduleError },

@@ -1,5 +1,5 @@
-//! Remembers the jobs whose last delivery attempt has failed, so that `kubectl dapr jobs` can list them. A job that was
-//! due only once is deleted at that point, so the store has no trace of it.
+//! Remembers the jobs whose retries are exhausted, so that `kubectl dapr jobs` can list them. A job that was due only
+//! once is deleted at that point, so the store has no trace of it.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -16,7 +16,7 @@ const MAX_EACH: usize = 200;
 /// Maximum number of remembered jobs in total. Above it, the namespace with the most entries loses its oldest.
 const MAX_JOBS: usize = 2_000;
 
-/// The most recent tick of a job that was given up, which means that its last allowed attempt failed.
+/// The most recent tick of a job that was given up, which means that its retries are exhausted.
 #[derive(Clone, Debug)]
 pub struct GivenUpTick {
     pub key: Arc<str>,

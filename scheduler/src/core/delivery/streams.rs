@@ -187,14 +187,12 @@ impl Streams {
         self.open.get(&id).is_some_and(|stream| stream.watch.is_before_1_19())
     }
 
-    /// Adds a delivery to a stream.
     pub fn add_delivery(&mut self, id: StreamId, trigger: Trigger) {
         if let Some(stream) = self.open.get_mut(&id) {
             stream.in_flight.insert(trigger);
         }
     }
 
-    /// Removes a delivery from a stream.
     pub fn remove_delivery(&mut self, id: StreamId, trigger: &Trigger) {
         if let Some(stream) = self.open.get_mut(&id) {
             stream.in_flight.remove(trigger);
@@ -223,7 +221,7 @@ impl Streams {
         self.congested.insert(replica);
     }
 
-    /// Returns the destinations that have waited for the end of any congestion.
+    /// Ends the congestion of a replica. Returns all destinations that have waited because of any congested replica.
     pub fn end_congestion(&mut self, replica: u64) -> BTreeSet<Destination> {
         self.congested.remove(&replica);
         std::mem::take(&mut self.blocked)

@@ -24,7 +24,7 @@ const PAUSES: [SignedDuration; 6] = [
     SignedDuration::from_hours(3),
 ];
 
-/// For how long a tick is repeated before it is given up.
+/// How long the further attempts at one tick last in total, before its retries are exhausted.
 pub fn retry_time() -> SignedDuration {
     PAUSES.into_iter().sum()
 }
@@ -34,12 +34,12 @@ pub fn is_past_quick_retries(failures: u32) -> bool {
     failures > QUICK_RETRIES
 }
 
-/// The pause before a further attempt, after this many failures of a tick; `None` if the tick is given up. `period` is
-/// the time from that tick to the next one, if there is one. No pause is longer, so a job continues within a period of
-/// its app's return.
+/// The pause before a further attempt, after this many failures of a tick; `None` if its retries are exhausted.
+/// `period` is the time from that tick to the next one, if there is one. No pause is longer, so a job continues within
+/// a period of its app's return.
 ///
-/// The pauses are counted, and not the age of the tick, because the time in which the app had no sidecar must not use
-/// up its attempts.
+/// The limit applies to the sum of the pauses, and not to the age of the tick, because the time in which the app had no
+/// sidecar must not use up its attempts.
 pub fn further_pause(failures: u32, period: Option<SignedDuration>) -> Option<SignedDuration> {
     let made = failures.checked_sub(QUICK_RETRIES + 1)?;
     let longest = PAUSES[PAUSES.len() - 1].min(period.unwrap_or(SignedDuration::MAX).max(QUICK_PAUSE));

@@ -8,7 +8,8 @@ use super::point_in_time::{self, NotAPoint};
 use super::request::{InvalidJob, Request};
 use schedule::{Schedule, ScheduleError};
 
-/// Maximum number of past ticks that are delivered although no app has missed them; see [`Plan::without_backlog`].
+/// A backlog of up to this many ticks is delivered tick by tick, even if no app waits for them. For a longer one, see
+/// [`Plan::without_backlog`].
 const MAX_BACKLOG: usize = 100;
 /// Maximum number of ticks that are computed to find out whether a job has one in the future.
 const MAX_SEARCH: usize = 20_000;
@@ -50,7 +51,7 @@ pub struct Plan {
 /// How much of a job is finished. The fields match the counter records of upstream's scheduler.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counter {
-    /// Number of ticks that succeeded or were given up.
+    /// Number of ticks that succeeded or exhausted their retries.
     pub count: u32,
     /// When the last finished tick was due.
     pub last: Option<Timestamp>,
@@ -149,7 +150,8 @@ impl Plan {
         Some(Progress { tick: schedule.skip(progress.tick, until), ..*progress })
     }
 
-    /// Whether the job has the default policy, and has failed so often that upstream would have given up its tick.
+    /// Whether the job has the default policy, and has failed so often that upstream would have no retries left for
+    /// this tick.
     pub fn gets_further_attempts(&self, counter: Counter) -> bool {
         self.request.failure_policy == Some(DEFAULT_POLICY) && default_policy::is_past_quick_retries(counter.attempts)
     }
@@ -165,8 +167,8 @@ impl Plan {
         self.gets_further_attempts(*counter) && !self.schedule().filter(Schedule::advances).is_some_and(has_future_tick)
     }
 
-    /// When the tick of `progress` is repeated, if its last counted attempt has failed at `now`. `None` if it is given
-    /// up.
+    /// Returns when to retry the tick of `progress`, whose latest attempt has failed at `now` and is already counted.
+    /// `None` if its retries are exhausted.
     fn retry_at(&self, progress: &Progress, now: Timestamp) -> Option<Timestamp> {
         let Progress { counter, tick, .. } = *progress;
         if !self.gets_further_attempts(counter) {
@@ -210,8 +212,8 @@ impl Plan {
             if let Some(due) = self.retry_at(&Progress { counter, ..*progress }, now) {
                 return Ok(Some(Progress { counter, due, ..*progress }));
             }
-            // Ticks that were already due when the failures began go with this one. With hours of attempts for each, a
-            // job that always fails would fall behind without end.
+            // The retries of this tick are exhausted, so also skip the ticks that were already due when its failures
+            // began. With hours of attempts for each, a job that always fails would fall behind without end.
             if self.gets_further_attempts(counter)
                 && self.expiry.is_none_or(|expiry| now < expiry)
                 && let Some((schedule, began)) = self.schedule().zip(now.checked_sub(default_policy::retry_time()).ok())

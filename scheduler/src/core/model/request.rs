@@ -35,7 +35,7 @@ pub struct Request {
 /// What to do after a failed delivery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FailurePolicy {
-    /// The tick is given up.
+    /// The tick is not retried.
     Drop,
     /// The tick is repeated.
     Constant {
@@ -47,7 +47,7 @@ pub enum FailurePolicy {
 }
 
 impl FailurePolicy {
-    /// Time to wait after this many failures of a tick; `None` if the tick is given up.
+    /// Time to wait after this many failures of a tick; `None` if its retries are exhausted.
     pub(in crate::core) fn pause(self, failures: u32) -> Option<SignedDuration> {
         match self {
             Self::Constant { interval, max_retries } if max_retries.is_none_or(|max| failures <= max) => {

@@ -47,7 +47,8 @@ pub(in crate::core) fn is_of_workflows(destination: &Destination) -> bool {
     name.starts_with(RESERVED) && name.rsplit_once('.').is_some_and(|(_, kind)| OF_WORKFLOWS.contains(&kind))
 }
 
-/// Whether this is the recurring reminder with which daprd looks after an open workflow. Its missed ticks are useless.
+/// Whether this is a *janitor*: the recurring reminder with which daprd monitors an open workflow. Its missed ticks
+/// need not be delivered.
 pub(in crate::core) fn is_janitor(spec: &Spec) -> bool {
     is_of_workflows(&spec.target.destination) && spec.name() == "new-event-janitor"
 }

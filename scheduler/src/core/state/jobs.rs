@@ -96,7 +96,8 @@ impl JobRecord {
         self
     }
 
-    /// Makes a `Put` skip a long backlog of ticks from before `now`, which no app has missed. Returns whether it has one.
+    /// Makes a `Put` skip a long backlog of ticks from before `now`, when the job was not stored yet. Returns whether
+    /// it skipped any.
     pub fn skip_backlog(&mut self, now: Timestamp) -> bool {
         let Self::Put { spec, progress: Some(progress), .. } = self else { return false };
         spec.plan.without_backlog(progress, now).map(|skipped| *progress = skipped).is_some()

@@ -1,4 +1,4 @@
-//! Keeps a new leader from repeating the deliveries of an earlier one.
+//! Keeps a new leader, after a failover, from repeating the deliveries of an earlier one.
 //!
 //! A job that an earlier leader has delivered may still be running. The new leader learns of that when the replicas report
 //! their streams, so it holds due jobs back until they have, or until a deadline.
@@ -46,6 +46,7 @@ impl Handover {
         self.end = self.end.min(now);
     }
 
+    /// Notes that no earlier leader can have delivered this state of the job, so that it need not be held back.
     pub fn note_fresh(&mut self, job: &Job) {
         self.fresh.insert(job.trigger());
     }

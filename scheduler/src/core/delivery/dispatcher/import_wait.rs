@@ -30,7 +30,8 @@ impl ImportWait {
         self.end
     }
 
-    /// Whether this job must wait for its counter. If so, its destination waits until [`Self::take_woken`] returns it.
+    /// Whether this job must wait for the import to write its counter of finished ticks. If so, its destination waits
+    /// until [`Self::take_woken`] returns it.
     pub fn delays(&mut self, job: &Job) -> bool {
         // An import marks a job whose counter may still arrive by making it due later than its tick.
         let Progress { counter, tick, due } = job.progress;

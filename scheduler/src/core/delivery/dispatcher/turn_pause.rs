@@ -1,7 +1,7 @@
-//! Pauses a workflow whose turn was interrupted.
+//! Pauses a workflow whose *turn*, one run of the workflow's code that a reminder triggers, was interrupted.
 //!
 //! When its stream ends, daprd cancels a turn, but the app still answers it. Before 1.19, daprd takes that answer for
-//! the one to the workflow's next turn, and the workflow may then stand still. So the next turn waits until the app has
+//! the one to the workflow's next turn, and the workflow may then get stuck. So the next turn waits until the app has
 //! probably answered.
 
 use std::collections::{BTreeSet, HashMap};
@@ -15,14 +15,15 @@ use crate::core::model::key::Target;
 use crate::core::model::reserved_types::app_of_workflows;
 use crate::core::now::Now;
 
-/// A turn only replays the workflow's history, which usually takes milliseconds.
+/// How long the next turn waits. A turn only replays the workflow's history, which usually takes milliseconds.
 const PAUSE: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
 pub struct TurnPause {
-    /// When this leadership began. Which turns were interrupted just before is not known, so all older ones wait.
+    /// When this leadership began. Which turns were interrupted just before is not known, so all turns that were stored
+    /// and due by then wait.
     began: Now,
-    /// The first job that was stored in this leadership.
+    /// The version of the first job that was stored in this leadership.
     first_new: Option<Version>,
     /// The interrupted workflows, with the uptime at which their pause ends.
     workflows: HashMap<Target, Duration>,
@@ -53,7 +54,7 @@ impl TurnPause {
     /// Holds back a job that is about to go to a sidecar before 1.19, if it is a turn that must wait. Returns whether it
     /// did.
     pub fn holds(&mut self, job: &Arc<Job>, now: Duration) -> bool {
-        // No more turns than that can have been interrupted.
+        // The number of held turns is bounded, because no more than `MAX_IN_FLIGHT` can have been interrupted.
         if !is_turn(job) || self.held.len() >= MAX_IN_FLIGHT {
             return false;
         }
