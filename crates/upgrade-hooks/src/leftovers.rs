@@ -9,7 +9,7 @@ use serde_json::json;
 use super::requests::deleted;
 
 const RBAC: &str = "rbac.authorization.k8s.io";
-/// API group and kind of the objects that give a hook its permissions in the namespace.
+/// API group and kind of the objects that give a hook its RBAC permissions in the namespace.
 const RIGHTS: [(&str, &str); 3] = [("", "ServiceAccount"), (RBAC, "Role"), (RBAC, "RoleBinding")];
 /// Name of the Job of the hook that runs after the upgrade, and of its ServiceAccount, Role and RoleBinding.
 const FINISH: &str = "dapr-upgrade-finish";
@@ -25,7 +25,7 @@ fn api(client: &Client, namespace: &str, (group, kind): (&str, &str)) -> Api<Dyn
 
 /// Makes the Job of the `finish` hook the owner of its ServiceAccount, Role and RoleBinding, so that Kubernetes deletes
 /// them with it. If Helm deleted them, it would do so as soon as it gives up waiting, and the hook, which is still
-/// running, could then not follow a rollback.
+/// running, would then lack the permissions to handle a rollback.
 pub async fn hand_rights_to(client: &Client, namespace: &str, job_uid: &str) {
     let owner = json!({ "apiVersion": "batch/v1", "kind": "Job", "name": FINISH, "uid": job_uid });
     let patch = Patch::Merge(json!({ "metadata": { "ownerReferences": [owner] } }));

@@ -84,7 +84,9 @@ pub struct Plan {
     pub crds: Option<PathBuf>,
 }
 
+/// The objects of one Helm release that the two steps change.
 pub struct Release {
+    /// How long to wait until DNS caches have dropped a pod that has left its Service.
     pub dns_expiry: Duration,
     client: Client,
     placement: Set,
@@ -264,7 +266,7 @@ impl Release {
         Ok(())
     }
 
-    /// Replaces one pod of the scheduler, and the others once it is ready. If the new pod cannot take over the existing
+    /// Replaces one pod of the scheduler, and the others once it is ready. If the new pod cannot migrate the existing
     /// jobs it does not start, and the old pods keep serving.
     async fn replace_scheduler(&self) -> Result<()> {
         while self.scheduler.is_held().await? {

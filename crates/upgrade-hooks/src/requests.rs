@@ -49,7 +49,8 @@ pub async fn unless_refused(consequence: &str, step: impl Future<Output = Result
 }
 
 /// Whether a working API server has rejected this request in particular, as it does for RBAC, an admission policy, or
-/// an admission webhook that is down. Only its message tells the last from an outage of the API server itself.
+/// an admission webhook that is down. A webhook that is down also gives a 5xx status, so only the message tells it from
+/// an outage of the API server.
 fn is_refusal(error: &kube::Error) -> bool {
     let kube::Error::Api(status) = error else { return false };
     match status.code {

@@ -198,8 +198,8 @@ fn revision(set: &StatefulSet) -> Option<&str> {
     status.update_revision.as_deref()
 }
 
-/// Delete options with a grace period of 2 s, for replicas that stop together. They would wait in vain to transfer
-/// their leadership, and they lose nothing if they are killed.
+/// Delete options with a grace period of 2 s, for replicas that stop together. A longer one is useless, because no
+/// replica remains to transfer leadership to, and they lose nothing if they are killed.
 fn together() -> DeleteParams {
     DeleteParams::default().grace_period(2)
 }
