@@ -213,8 +213,8 @@ impl Recorder {
     }
 }
 
-/// Whether the API server refused for lack of permission. A 403 that is caused by a terminating namespace does not
-/// count.
+/// Whether the API server refused for lack of RBAC permissions. A 403 that is caused by a terminating namespace does
+/// not count.
 fn is_missing_right(status: &Status) -> bool {
     let mut causes = status.details.iter().flat_map(|details| &details.causes);
     status.code == 403 && causes.all(|cause| cause.reason != "NamespaceTerminating")

@@ -124,6 +124,7 @@ impl LeaderElector {
         }
     }
 
+    /// Tries once to acquire or renew the Lease. Returns whether this candidate holds it now.
     async fn attempt(&self, observed: &mut Observed) -> Result<bool, kube::Error> {
         let Some(mut object) = self.api.get_opt(&self.name).await? else {
             return self.create().await;

@@ -145,6 +145,7 @@ fn open_files() -> Option<i64> {
     }
 }
 
+/// Returns the value of the line `key` in `/proc/self/status`, converted from KiB to bytes.
 fn kibibytes(status: &str, key: &str) -> i64 {
     status.lines().find_map(|line| line.strip_prefix(key)?.split_whitespace().next()?.parse::<i64>().ok()).unwrap_or(0)
         * 1024

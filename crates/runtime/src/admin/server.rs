@@ -1,7 +1,7 @@
 //! Serves the admin endpoints, which any pod can reach, in bounded memory.
 //!
-//! When a client address reaches its own limit, one of its connections is closed. At the total limit, one of the
-//! address that uses the most is closed. So a flood from one client cannot lock out health probes and metrics
+//! When a client address reaches its own limit, one of its connections is closed. At the total limit, a connection of
+//! the address that uses the most is closed. So a flood from one client cannot lock out health probes and metrics
 //! collectors. Like upstream, the server speaks only HTTP/1.1, because each HTTP/2 connection could carry hundreds of
 //! requests.
 
