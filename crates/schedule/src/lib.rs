@@ -95,7 +95,7 @@ impl Schedule {
     }
 
     /// Skips the ticks from `last` to `until`. Returns a time between the two whose next tick is the first after
-    /// `until`, or `last` if that is later.
+    /// `until`. Returns `last` if it is not before `until`, or if the interval is not positive.
     pub fn skip(&self, last: Timestamp, until: Timestamp) -> Timestamp {
         match self {
             _ if until <= last || !self.advances() => last,
