@@ -172,8 +172,8 @@ impl<'a> Verified<'a> {
 
     /// The namespace of the control plane from which the backup was made.
     ///
-    /// The first backups and exports do not record it. The namespace is then taken from Helm's annotation on
-    /// the saved Secret if there is one, and is otherwise `dapr-system`.
+    /// Exports, and the backups of older releases, do not record it. The namespace is then taken from Helm's annotation
+    /// on the saved Secret if there is one, and is otherwise `dapr-system`.
     pub fn origin(&self) -> Result<String> {
         let path = self.folder.join(ORIGIN);
         let noted = match fs::File::open(&path).and_then(literals::text_file::read) {
@@ -252,7 +252,7 @@ impl<'a> Verified<'a> {
         Ok(())
     }
 
-    /// Looks for what is still broken after the restore.
+    /// Reports what is still broken after the restore: sidecars that reject the control plane, and stuck workflows.
     pub async fn aftermath(&self, cluster: &Cluster) -> Vec<Block> {
         let cluster = &cluster.within(STALL);
         let (mut identity, pods) = tokio::join!(control_plane::identity(cluster), cluster.app_pods(None));

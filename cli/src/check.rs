@@ -37,8 +37,8 @@ use crate::{control_plane, health, inventory};
 const REQUESTS: &str = "dapr_injector_sidecar_injection_requests_total";
 /// The pause before the facts are gathered again, while a webhook fails whose pod has only just become ready.
 const RETRY_AFTER: Duration = Duration::from_millis(500);
-/// A dry run that is late shows a hanging webhook only if it had `LEAST_WAIT`, and if plain reads took no more than the
-/// fraction `QUICK` of its time.
+/// A dry run that times out proves a hanging webhook only if it had at least `LEAST_WAIT`, and if plain reads took no
+/// more than the fraction `QUICK` of that time.
 const LEAST_WAIT: Duration = Duration::from_secs(2);
 const QUICK: f32 = 0.25;
 const CRDS: [&str; 7] = [
@@ -57,7 +57,8 @@ async fn definition(cluster: &Cluster, yaml: &str) -> Definition {
     Definition { installed: all.get(text(&released["metadata"]["name"])).await, released }
 }
 
-/// Reads all CRDs. Also returns whether the API server has answered so quickly that a late dry run shows a fault.
+/// Reads all CRDs. Also returns whether the API server answered so quickly that a timeout of a dry run can be blamed on
+/// a webhook.
 async fn definitions(cluster: &Cluster) -> (Vec<Definition>, bool) {
     let time = cluster.time_left();
     let definitions = join_all(CRDS.map(|yaml| definition(cluster, yaml))).await;

@@ -1,5 +1,5 @@
-//! The connection to the Kubernetes API server. Requests are made with the user's own rights, and are bounded by a
-//! deadline. This module also finds the control plane's namespace, and reads the logs of pods.
+//! The connection to the Kubernetes API server. Requests are made with the user's own RBAC permissions, and are bounded
+//! by a deadline. This module also finds the control plane's namespace, and reads the logs of pods.
 
 use std::time::Duration;
 

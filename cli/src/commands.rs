@@ -131,7 +131,7 @@ pub async fn run(Args { command, connection: mut flags }: Args, plugin: String) 
                 flags.dapr_namespace = Some(backup.origin()?);
             }
             let options = backup::Options { replace_ca, replace_jobs, dry_run, names_existing: from_volumes };
-            // A signal no longer ends the process by itself once the volumes have been read.
+            // Reading the volumes installs signal handlers, so a signal would no longer end the process by default.
             Box::pin(unless_interrupted(restore(&flags, &backup, options))).await.map(|()| 0)
         }
         Command::Upgrade { step } => Box::pin(upgrade(&flags, step)).await.map(|()| 0),

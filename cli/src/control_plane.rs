@@ -80,7 +80,7 @@ pub async fn anchors(cluster: &Cluster) -> Seen<Vec<Certificate>> {
     published(cluster).await.map(|config_map| certificate::published(&config_map))
 }
 
-/// What sidecars must expect of the control plane, as far as it can be read.
+/// The control plane's namespace, trust domain and roots, as far as they can be read.
 pub async fn identity(cluster: &Cluster) -> Identity {
     let (sentries, anchors) = tokio::join!(pods(cluster, Role::Sentry), anchors(cluster));
     Identity::of(sentries.unwrap_or_default().first(), anchors.unwrap_or_default())

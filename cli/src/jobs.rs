@@ -2,7 +2,7 @@
 //! port listens only on the pod's localhost, so it is reached by port forwarding.
 //!
 //! On the same port, this project's scheduler has an inspection API. It reports what the job records lack, such as the
-//! jobs that were given up after their last attempt failed.
+//! jobs that were given up because their retries were exhausted.
 
 use std::collections::BTreeSet;
 

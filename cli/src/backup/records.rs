@@ -68,7 +68,7 @@ impl Restore<'_> {
     /// deleted first.
     pub async fn run(&self, replaces: bool, is_dry_run: bool) -> Result<()> {
         self.warn_of_running_apps().await;
-        // Read the whole file first, so that no job is deleted if the file turns out to be damaged.
+        // Read the whole file first, so that no job is deleted if the file turns out to be corrupt.
         let total = self.survey().with_context(|| format!("cannot read {}", self.file.path.display()))?;
         let present = self.etcd.count().await?;
         let whose = if self.etcd.is_upstreams { "upstream's" } else { "the" };

@@ -1,4 +1,4 @@
-//! Saves the Helm values of the installation, and names them again in a restore.
+//! Saves the Helm values of the installation in a backup, and tells the user about them in a restore.
 
 use std::fs::File;
 use std::path::Path;
@@ -35,7 +35,7 @@ async fn trust_domain(cluster: &Cluster) -> Result<String> {
     Identity::of(sentries.first(), Vec::new()).trust_domain.context("no pod of sentry names one")
 }
 
-/// Writes what can be read of the values into `folder`, and warns of the rest.
+/// Writes the values file into `folder`, and prints a note about any part that could not be read.
 pub async fn save(cluster: &Cluster, folder: &Path) -> Result<()> {
     let (given, trust_domain) = tokio::join!(given(cluster), trust_domain(cluster));
     let unread = [
@@ -49,8 +49,8 @@ pub async fn save(cluster: &Cluster, folder: &Path) -> Result<()> {
     write(&folder.join(VALUES), &comments.chain([values]).collect::<String>())
 }
 
-/// Says how to install the `release` with the values of the backup in `folder`, or how they differ from the `installed`
-/// trust domain.
+/// Prints the command that installs `release` with the values of the backup in `folder`. If sentry already runs,
+/// `installed` is its trust domain, and a warning is printed if the backup has another one.
 pub fn tell(folder: &Path, release: &str, namespace: &str, installed: Option<&str>) {
     let path = folder.join(VALUES);
     let file = File::open(&path).and_then(literals::text_file::read);

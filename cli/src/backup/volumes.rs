@@ -70,7 +70,7 @@ impl<'a> Readers<'a> {
             eprintln!("warning: only a minority of the stores was read, so the last jobs may be missing");
         }
         fs::rename(draft.path().join(newest), draft.path().join(JOBS))?;
-        // Not every replica has a file.
+        // Remove the copies of the other stores. Errors are ignored, because not every replica has one.
         for replica in &replicas {
             drop(fs::remove_file(draft.path().join(replica)));
         }
@@ -79,8 +79,8 @@ impl<'a> Readers<'a> {
         Ok(())
     }
 
-    /// Writes a scheduled backup to the new folder `folder`. `source` is the name of their claim, which stands for the
-    /// newest, or else that name, a slash and the name of a file.
+    /// Copies a scheduled backup to the new folder `folder`. `source` is `CLAIM` for the newest backup on that
+    /// PersistentVolumeClaim, or `CLAIM/FILE` for a specific one.
     pub async fn save_scheduled(&self, source: &str, folder: &Path) -> Result<()> {
         let (draft, (claim, file)) = (draft(folder)?, source.split_once('/').unwrap_or((source, "")));
         let claims = self.cluster.own_objects().list(|claim: PersistentVolumeClaim| claim.metadata.name);
@@ -139,7 +139,7 @@ impl<'a> Readers<'a> {
         position(&messages).ok_or_else(|| anyhow!("{}", messages.trim()))
     }
 
-    /// Runs a command in a reader, writes its output to `file`, and returns its messages.
+    /// Runs a command in a reader pod, writes its standard output to `file`, and returns its standard error.
     async fn run(&self, reader: &str, command: Vec<String>, file: &Path) -> Result<String> {
         let (pods, streams) = (self.pods(), AttachParams::default());
         let mut process =
@@ -183,7 +183,7 @@ impl<'a> Readers<'a> {
         }
     }
 
-    /// Deletes the pods.
+    /// Deletes the reader pods that were created.
     pub async fn remove(self) {
         let (pods, options) = (self.pods(), DeleteParams::default());
         for name in self.created.into_inner() {

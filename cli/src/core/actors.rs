@@ -15,7 +15,7 @@ use super::facts::sidecar::Sidecar;
 use super::output::view::{Block, Cell};
 use super::output::words::{count, items, some, text};
 
-/// The leader's gauge of the hosts that are late for a new table, and keep their actors while they finish their calls.
+/// The placement leader's gauge of draining hosts, which delay a new actor table until their running calls finish.
 const DRAINING_HOSTS: &str = "dapr_placement_draining_hosts";
 
 /// The hash algorithm with which the sidecars of a namespace map an actor to its host.
@@ -42,12 +42,12 @@ pub struct Actors {
     pub types: Vec<ActorType>,
     /// The pods whose sidecar runs, but whose metadata could not be read.
     pub silent_pods: Vec<String>,
-    /// Why the first of those could not be read.
+    /// The read error of the first pod in `silent_pods`.
     #[serde(skip)]
     silence: String,
     /// The apps that have actor types but no actor state store, each as "namespace/app ID".
     pub apps_without_store: BTreeSet<String>,
-    /// The apps that have a host for whose actor calls placement waits now, each as "namespace/app ID".
+    /// The apps with a draining host, whose running actor calls placement is waiting for, each as "namespace/app ID".
     pub draining_apps: BTreeSet<String>,
 }
 

@@ -1,4 +1,4 @@
-//! What is still broken after a restore: the sidecars that are cut off, and the workflows that are stuck.
+//! Reports what is still broken after a restore: sidecars that reject the control plane, and stuck workflows.
 
 use super::facts::identity::Identity;
 use super::facts::pod::Pod;
@@ -6,6 +6,7 @@ use super::facts::seen::Seen;
 use super::output::view::Block;
 use super::workflow::Workflows;
 
+/// Lists the pods to restart, because they expect another CA, trust domain or namespace than the control plane has.
 pub fn pods(pods: &Seen<Vec<Pod>>, identity: &Identity) -> Vec<Block> {
     let heading = Block::Heading("Pods to restart".into());
     let pods = match pods {
@@ -23,7 +24,7 @@ pub fn pods(pods: &Seen<Vec<Pod>>, identity: &Identity) -> Vec<Block> {
     [heading, table].into_iter().chain(all).chain(unread).collect()
 }
 
-/// `stuck` has the stuck workflows, or the reason why none could be read.
+/// Lists the stuck workflows with their causes. `stuck` is an error if the workflows could not be read.
 pub fn workflows(stuck: &Result<Workflows, String>) -> Vec<Block> {
     let mut blocks = vec![Block::Heading("Stuck workflows".into())];
     match stuck {

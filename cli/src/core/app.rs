@@ -127,7 +127,7 @@ fn deliveries(pods: &[AppPod]) -> impl Iterator<Item = (&String, &Delivery)> {
     pods.iter().filter_map(|pod| Some((&pod.sidecar.pod, pod.delivery.as_ref().ok()?)))
 }
 
-/// A table under a heading. Nothing is shown if there are no rows, and that `is_known` to be all.
+/// A table under a heading. Without rows, it is omitted if the data `is_known`, and otherwise reads "Not known."
 fn section(
     title: &str,
     columns: &'static [&'static str],

@@ -12,7 +12,7 @@ use super::history::History;
 use super::traffic::{Kind, Peer};
 use super::trend::Point;
 
-/// The number of `Graph::peers` from which only failing ones are added, up to twice as many.
+/// Max number of nodes in `Graph::peers`. Peers with errors may exceed it, up to twice this number.
 const PEERS: usize = 40;
 
 #[derive(Debug, Default)]
@@ -30,9 +30,9 @@ pub struct Graph<'a> {
 /// A link that has had traffic.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Line {
-    /// Whether its failures are a fault of the app.
+    /// Whether requests on the link fail so that the app counts as broken.
     pub fails: bool,
-    /// Whether the app has a fault or a note about it.
+    /// Whether the app's health has any cause, a fault or a note, about this link.
     pub has_errors: bool,
     /// The traffic of the latest reading, if it is known.
     pub present: Option<Point>,
@@ -71,7 +71,8 @@ impl Node {
             (kind @ (Kind::Call | Kind::Serve), _) => (&peer.name, if kind == Kind::Call { "app" } else { "caller" }),
             (kind, _) => (&peer.name, kind.word()),
         };
-        // The counters of calls name an app without its namespace, so another one is taken only if it is unambiguous.
+        // The call metrics name an app without its namespace. So an app in another namespace is matched only if its ID
+        // is unique.
         let (id, home) = name.split_once('.').unwrap_or((name, namespace));
         let namesakes: Vec<_> = history.apps.apps.iter().filter(|app| app.app_id == id).collect();
         let app = history.apps.get(home, id).or(namesakes.first().copied().filter(|_| namesakes.len() == 1));

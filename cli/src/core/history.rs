@@ -1,5 +1,6 @@
-//! What the web pages know about the apps: the latest reading, joined with what the earlier ones have shown. Those add
-//! the trends of the traffic, the time at which a fault began, and the verdict on an app whose sidecars are silent.
+//! What the web pages know about the apps: the latest reading of the cluster, combined with earlier readings. These add
+//! the traffic trends, the time at which a fault began, and the last known health of an app whose sidecars do not
+//! answer.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,13 +16,13 @@ use super::health::{AppHealth, Apps, Evidence, Health};
 use super::traffic::{Flow, Interval, Peer, Reading, Scrape, Traffic};
 use super::trend::{Point, REMEMBERED, Trend};
 
-/// The number of trends from which only those with errors are added, up to twice as many.
+/// Max number of trends. Trends with errors may exceed it, up to twice this number.
 const TRENDS: usize = 3_000;
-/// How far back a sidecar's scrapes reach. The health of apps needs a minute of failures to call them a fault.
+/// How long a sidecar's scrapes are kept. The health check needs a minute of failures to call them a fault.
 const WATCHED: SignedDuration = SignedDuration::from_mins(1);
-/// The min number of errors in that time that is not dismissed as chance.
+/// The min number of errors within the kept scrapes that is not dismissed as chance.
 const FAILURES: f64 = 3.0;
-/// The age from which a scrape is not compared with a new one, because the average would say nothing about the present.
+/// The max age of a scrape that is compared with a new one. An average over a longer gap says nothing about now.
 const BREAK: SignedDuration = SignedDuration::from_mins(5);
 
 /// The counters of a sidecar, with the time at which they arrived.
@@ -33,7 +34,8 @@ pub struct History {
     pub survey: Survey,
     pub apps: Apps,
     pub events: Seen<Vec<Event>>,
-    /// The broken apps whose verdict is from an earlier reading, by "namespace/app ID", each with the time of that one.
+    /// The broken apps whose health is carried over from an earlier reading, by "namespace/app ID", each with that
+    /// reading's time.
     unconfirmed: BTreeMap<String, Timestamp>,
     pub traffic: Trends,
 }
@@ -45,13 +47,14 @@ pub struct Trends {
     samples: BTreeMap<String, Vec<Sample>>,
     /// The time of the latest reading.
     pub time: Timestamp,
-    /// The time of the first reading after the last `BREAK`.
+    /// When the uninterrupted observation began: the first reading after the last gap of `BREAK` or more.
     watched: Timestamp,
-    /// Why the latest reading has the counters of no sidecar.
+    /// Set if the latest reading could scrape no sidecar at all, and holds the reason.
     pub unread: Option<Unseen>,
 }
 
-/// Whether a report should give way to the former one, because unanswered checks hide what that has found.
+/// Whether to keep showing the former report, because the new one has more unanswered checks, and these hide problems
+/// or the whole control plane.
 pub fn is_blinder(new: &Report, former: &Report) -> bool {
     let found = |report: &Report| report.count(Status::Failed) + report.count(Status::Warning);
     new.count(Status::Unknown) > former.count(Status::Unknown) && (new.is_blind() || found(new) < found(former))
@@ -99,7 +102,8 @@ impl Trends {
         });
     }
 
-    /// The longest reading of a sidecar, up to the latest scrape, in which the requests to some peer have only failed.
+    /// The counts of a sidecar over the longest interval, ending at the latest scrape, in which all requests to some
+    /// peer have failed. `None` if there is no such interval.
     fn failing(&self, pod: &str) -> Option<Reading> {
         let ((time, latest), earlier) = self.samples.get(pod)?.split_last()?;
         earlier.iter().find_map(|(then, first)| {
@@ -148,7 +152,8 @@ impl History {
             } else if app.health.is_broken() {
                 let peers = app.causes.iter().filter(|cause| cause.is_fault).flat_map(|cause| &cause.peers);
                 let runs = peers.filter_map(|peer| traffic.get(app, peer)?.errors.filter(|run| !run.has_ended));
-                // A run that may be older would make an old fault look new, unless it has been watched for a while.
+                // A run of errors that began before the observation would make an old fault look new. So it counts only
+                // once it has been observed for `WATCHED`.
                 let runs = runs.filter(|run| !run.may_be_older || now.duration_since(run.began) >= WATCHED);
                 let began = runs.map(|run| run.began).chain(app.since).min();
                 // Errors may be older than the fault, which cannot have begun before a reading that found none.

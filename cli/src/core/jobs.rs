@@ -41,8 +41,8 @@ pub struct Job {
     pub actor: Option<String>,
     pub name: String,
     pub schedule: Option<String>,
-    /// The time of the next tick that is not finished yet, or of the attempt that the job waits for. `None` if the
-    /// schedule cannot be parsed, or has no further tick.
+    /// The time of the next unfinished tick, or of the retry that the job waits for. `None` if the schedule cannot be
+    /// parsed, or has no further tick.
     pub due: Option<Timestamp>,
     pub late: bool,
     /// Whether `due` is too early to judge lateness by. daprd dates the steps of a workflow back to the workflow's
@@ -50,7 +50,7 @@ pub struct Job {
     pub is_backdated: bool,
     pub finished_ticks: u32,
     pub failed_attempts: u32,
-    /// Whether the job has no failure policy, has failed four times, and waits for a further attempt at `due`.
+    /// Whether the job has no failure policy, has failed four times, and waits for a retry at `due`.
     pub waits: bool,
 }
 
@@ -62,7 +62,7 @@ pub struct Jobs {
     pub total: usize,
     /// The jobs that were read, sorted by due time.
     pub jobs: Vec<Job>,
-    /// The jobs for which the scheduler has given up a tick after its last attempt failed, latest failure first.
+    /// The jobs with a tick whose delivery retries were exhausted, latest failure first.
     pub given_up: Vec<GivenUp>,
     /// Why `given_up` may be incomplete, for example because a replica did not answer.
     pub given_up_not_known: Option<String>,

@@ -5,7 +5,7 @@
 use k8s_openapi::api::apps::v1::ControllerRevision;
 use serde_json::{Value, json};
 
-/// The claims of the scheduler are named this, a dash, and their pod.
+/// The name of the scheduler's volume claim template. Each claim is named `<VOLUME>-<pod name>`.
 pub const VOLUME: &str = "dapr-scheduler-data-dir";
 /// Where a reader mounts the claim of the scheduled backups, as their CronJob does.
 pub const BACKUPS: &str = "/backups";
@@ -17,7 +17,7 @@ const LIFETIME: u32 = 3600;
 pub struct Template(Value);
 
 impl Template {
-    /// Finds it among the revisions of the scheduler's StatefulSet.
+    /// Finds the template in the newest revision of the scheduler's StatefulSet that ran this project's scheduler.
     pub fn last_of_ours(revisions: Vec<ControllerRevision>) -> Option<Self> {
         let templates =
             revisions.into_iter().filter_map(|one| Some((one.revision, one.data?.0["spec"]["template"].take())));
@@ -81,7 +81,7 @@ impl Template {
     }
 }
 
-/// The term and the index of a store, from the messages of [`Template::backup_command`].
+/// Parses the Raft term and log index of a store from the messages that [`Template::backup_command`] prints.
 pub fn position(messages: &str) -> Option<(u64, u64)> {
     let (term, index) = messages.lines().find_map(|line| line.strip_prefix("term: ")?.split_once(", index: "))?;
     term.parse().ok().zip(index.parse().ok())

@@ -10,7 +10,8 @@ use super::output::mask::has_credential;
 use super::output::words::printable;
 
 const INDEX: &str = include_str!("../../../charts/dapr/files/values-index.json");
-/// The keys that are left out whatever they hold. The certificates go with their key, and are restored with the CA.
+/// The keys that are left out whatever they hold. Certificates are useless without their private key, and `restore`
+/// brings both back with the CA.
 const PRIVATE: [&str; 3] = ["keyPEM", "certPEM", "dapr.io/env"];
 
 /// The values that were given for a release, from the entry `release` of Helm's Secret.
@@ -20,11 +21,11 @@ pub fn given(release: &[u8]) -> Option<Value> {
     Some(serde_json::from_slice::<Value>(&json).ok()?["config"].take())
 }
 
-/// The file with this chart's part of the `given` values, and with the trust domain. Its comments name the values that
-/// were left out because they may be credentials.
+/// Builds the text of the values file from this chart's part of the `given` values, and the trust domain. Comments in
+/// the file name the values that were left out because they may be credentials.
 pub fn file(given: &Value, trust_domain: Option<&str>) -> String {
     let mut known = serde_json::from_str::<Value>(INDEX).expect("the chart's index is JSON")["known"].take();
-    // A parent chart has this one's values below its name or an alias.
+    // If Dapr is a subchart, its values are below the key `dapr` or below an alias.
     let is_ours = |value: &Value| value.as_object().is_some_and(|all| all.keys().any(|key| key.starts_with("dapr_")));
     let (own, mut left_out) = (known.clone(), Vec::new());
     for (key, _) in given.as_object().into_iter().flatten().filter(|(key, value)| *key == "dapr" || is_ours(value)) {
@@ -41,13 +42,14 @@ pub fn file(given: &Value, trust_domain: Option<&str>) -> String {
 /// The beginning of a comment that names a value which is not in the file.
 pub const LEFT_OUT: &str = "# left out: ";
 
-/// Whether a value may be a credential. That of a variable may, whatever its name, unless it is a flag of a service.
+/// Whether a value may be a credential. Every entry of `extraEnvVars` may be one, except the services' `DAPRCP_` flags.
 fn is_private(path: &str, key: &str, value: &Value) -> bool {
     let is_variable = path.ends_with("extraEnvVars.") && !key.starts_with("DAPRCP_");
     is_variable || PRIVATE.contains(&key) || has_credential(&format!("{key}={value}"))
 }
 
-/// Copies the entries of a map that are `known` and have no credential. `known` is a map, or else allows any key.
+/// Copies the entries of a map that are `known` and hold no credential, and adds the paths of credentials to
+/// `left_out`. If `known` is not a map, every key counts as known.
 fn public(given: &Value, known: &Value, path: &str, left_out: &mut Vec<String>) -> Value {
     let entries =
         given.as_object().into_iter().flatten().filter(|(key, _)| !known.is_object() || known.get(key).is_some());

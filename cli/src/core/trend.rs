@@ -5,7 +5,7 @@ use jiff::{SignedDuration, Timestamp};
 use super::output::view::{Cell, Tone};
 use super::output::words::span;
 
-/// For how long the web pages remember.
+/// How long the web UI keeps past readings.
 pub const REMEMBERED: SignedDuration = SignedDuration::from_mins(15);
 /// For how long after their last failure requests count as failing, if no success follows.
 const CURRENT: SignedDuration = SignedDuration::from_mins(1);
@@ -29,7 +29,7 @@ pub struct Errors {
     pub began: Timestamp,
     /// The time of the first reading with errors.
     noticed: Timestamp,
-    /// Whether the run was there at the first look, and so may be older than `began`.
+    /// Whether the errors were already there at the first reading, so that the run may be older than `began`.
     pub may_be_older: bool,
     /// The time of the last reading with new errors.
     pub last: Timestamp,
@@ -39,21 +39,21 @@ pub struct Errors {
 
 #[derive(Clone, Debug, Default)]
 pub struct Trend {
-    /// The oldest first.
+    /// The points, oldest first.
     pub points: Vec<Point>,
     /// The latest run of errors, which may have begun before the oldest point.
     pub errors: Option<Errors>,
 }
 
 impl Point {
-    /// The point for the requests of both. Its latency is the higher one.
+    /// Combines two points of the same interval: adds their rates, and takes the higher latency.
     pub fn with(self, other: Self) -> Self {
         let (rate, failed) = (self.rate + other.rate, |it: Self| it.rate * it.errors.unwrap_or_default());
         let p95_ms = self.p95_ms.into_iter().chain(other.p95_ms).reduce(f64::max);
         Self { rate, errors: (rate > 0.0).then(|| (failed(self) + failed(other)) / rate), p95_ms, ..self }
     }
 
-    /// The rate, the errors and the latency.
+    /// Table cells for the request rate, the error ratio and the p95 latency.
     pub fn cells(self) -> [Cell; 3] {
         let errors =
             |part| Cell::toned(format!("{:.1}%", 100.0 * part), if part > 0.0 { Tone::Bad } else { Tone::Plain });
@@ -63,11 +63,13 @@ impl Point {
 }
 
 impl Errors {
+    /// Whether the errors are ongoing: no error-free point has followed, and the last error is newer than `CURRENT`.
     pub fn goes_on(self, now: Timestamp) -> bool {
         !self.has_ended && now.duration_since(self.last) < CURRENT
     }
 
-    /// Counters do not tell when between two readings an error came, so this names only the times of readings.
+    /// A table cell that tells when the errors began. It names only the times of readings, because counters do not tell
+    /// when between two readings an error occurred.
     pub fn cell(self, now: Timestamp) -> Cell {
         let [noticed, last] = [self.noticed, self.last].map(|time| time.strftime("%H:%M:%S"));
         if !self.goes_on(now) {
@@ -78,7 +80,8 @@ impl Errors {
 }
 
 impl Trend {
-    /// Adds the newest point. `may_be_older` says that it is the first after a break, and that errors came before it.
+    /// Adds the newest point. `may_be_older` says that it is the first one of the observation, and that the counters
+    /// already had errors before it.
     pub fn push(&mut self, point: Point, may_be_older: bool) {
         match (&mut self.errors, point.errors.map(|part| part > 0.0)) {
             (Some(run), Some(true)) if !run.has_ended => run.last = point.to,
@@ -93,7 +96,7 @@ impl Trend {
         self.points.push(point);
     }
 
-    /// The last point, if it is that of the reading at `time`.
+    /// The last point, if it belongs to the reading made at `time`.
     pub fn at(&self, time: Timestamp) -> Option<Point> {
         self.points.last().copied().filter(|point| point.to == time)
     }

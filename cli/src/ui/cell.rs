@@ -37,7 +37,8 @@ pub fn namespace_in(path: &[String]) -> Option<&String> {
 }
 
 /// Builds the URL of a page from the segments of its path, which are percent-encoded. `root` is the secret path prefix
-/// of all pages, and ends with a slash. The lasting `options` carry over, and a chosen namespace follows the object.
+/// of all pages, and ends with a slash. The namespace filter and the pause carry over from `options`. If a namespace is
+/// selected, it changes to that of the linked object.
 pub fn link(root: &str, path: &[String], options: &Options) -> String {
     let mut options = options.lasting();
     if let Some(namespace) = namespace_in(path).filter(|_| !options.namespace.is_empty()) {

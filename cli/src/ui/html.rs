@@ -13,7 +13,7 @@ use crate::core::output::words::{printable, when};
 
 /// The interval in seconds at which a page reloads itself.
 const REFRESH: u8 = 15;
-/// The interval in seconds at which a page reloads itself while a part of it lacks its first reading.
+/// The interval in seconds at which a page reloads itself while some of its content has not been read yet.
 const REFRESH_SOON: u8 = 2;
 pub const NOT_FOUND: &str = "Not found";
 /// The navigation menu: the path of each page, relative to the secret base path, and its title.
@@ -40,8 +40,9 @@ pub struct Frame<'a> {
     pub is_fixed: bool,
     pub title: &'a str,
     pub options: &'a Options,
+    /// When the page's data was read from the cluster.
     pub read: Option<Timestamp>,
-    /// Whether a part of the content lacks its first reading.
+    /// Whether some of the content has not been read from the cluster yet.
     pub is_pending: bool,
     /// Whether the content is read again only at the user's request. Such a page does not reload itself.
     pub is_snapshot: bool,

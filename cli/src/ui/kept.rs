@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
-/// Max number of results of one kind. The one whose page was visited longest ago makes room for a new one.
+/// Max number of keys in one `Kept`. The least recently visited one is evicted to make room for a new one.
 const SLOTS: usize = 20;
 /// For how long a page waits for a reading if it has none, or only a stale one.
 const PATIENCE: Duration = Duration::from_secs(1);
@@ -21,7 +21,7 @@ pub const STALE: SignedDuration = SignedDuration::from_mins(1);
 pub struct Latest<T> {
     /// The result of the last successful reading.
     pub value: Option<Arc<T>>,
-    /// When the reading of `value` began, or else the last attempt. `None` while the first one is under way.
+    /// When the reading of `value` began, or else the last attempt. `None` while the first one is still running.
     pub time: Option<Timestamp>,
     /// Why the last attempt has failed; `None` if it has succeeded.
     pub error: Option<String>,
@@ -34,6 +34,7 @@ struct Slot<T> {
     reader: JoinSet<()>,
 }
 
+/// A cache whose values are refreshed by one background task per key, for as long as pages keep visiting that key.
 pub struct Kept<T> {
     slots: Mutex<HashMap<String, Slot<T>>>,
     /// The min time between the beginnings of two readings. A slow reading is followed by a pause of its own length.

@@ -1,4 +1,4 @@
-//! The routes and handlers of the web pages. They show the latest of the readings in the background.
+//! The routes and handlers of the web pages. They show the latest data that was read in the background.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -226,7 +226,8 @@ async fn events(State(site): Shared, Query(options): Query<Options>) -> Response
     })
 }
 
-/// A page with a reading of its own, for which `read` gets the page's namespace. The apps' history goes on meanwhile.
+/// Serves a page that has its own background reading, made by `read` for the page's namespace. The visit also keeps the
+/// apps' history up to date.
 async fn list<F>(site: Arc<Site>, title: &str, options: Options, read: fn(Cluster, Option<String>) -> F) -> Response
 where
     F: Future<Output = Result<Vec<Block>>> + Send + 'static,

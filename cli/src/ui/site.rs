@@ -40,7 +40,7 @@ pub type Names = Path<(String, String, String)>;
 /// The namespaces that the pages show.
 pub enum Reach {
     All,
-    /// The user may not read all at once, so the pages show the chosen one, and at first that of the context.
+    /// The user may not list pods in all namespaces, so the pages show one at a time, starting with the kubeconfig's.
     OneAtATime,
     /// Only the one that `--namespace` names.
     Fixed,
@@ -68,7 +68,8 @@ impl Site {
         Self { cluster, reach, base, timeout, history, checks, lists, workflows }
     }
 
-    /// The cluster with a fresh deadline for one reading. By default, it asks further sidecars for a third of the time.
+    /// The cluster with a fresh deadline for one reading. By default, requests to sidecars may start only in the first
+    /// third of that time.
     pub fn cluster(&self) -> Cluster {
         let mut cluster = self.cluster.within(self.timeout.unwrap_or(TIME));
         cluster.asking_time = Some(self.timeout.unwrap_or(TIME / 3));
@@ -140,7 +141,8 @@ impl Site {
     }
 }
 
-/// The status is 202 while a part of the page lacks its first reading, and 502 if `main` has only an error.
+/// Builds the response for a page. The status is 202 while some content has not been read yet, and 502 if `main`, the
+/// page's main reading, has only an error.
 pub fn respond<T>(frame: &Frame<'_>, main: &Latest<T>, content: &Markup) -> Response {
     let status = if main.value.is_some() { StatusCode::OK } else { StatusCode::BAD_GATEWAY };
     let page = frame.around(content, Timestamp::now());

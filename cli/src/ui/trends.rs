@@ -12,11 +12,11 @@ use crate::core::output::view::{Cell, Tone};
 use crate::core::trend::{Point, REMEMBERED, Trend};
 
 const COLUMNS: [&str; 8] = ["namespace", "app", "kind", "peer", "errors since", "rate, 15 min", "errors", "p95"];
-/// Height of a plot in its own units. Its x coordinates are the seconds until now.
+/// Height of a plot in SVG units. Its x coordinates are seconds relative to now, and so are negative.
 const HEIGHT: f64 = 20.0;
 
-/// Draws one bar for each point, scaled to the largest value or to `least`. The line below the bars covers the times
-/// that were read.
+/// Draws one bar for each point. The full height stands for the largest value, or for `least` if that is larger. The
+/// line below the bars marks the periods that were measured.
 fn plot(trend: &Trend, value: fn(&Point) -> Option<f64>, least: f64, now: Timestamp) -> Markup {
     let top = trend.points.iter().filter_map(value).fold(least, f64::max);
     let bars = |height: &dyn Fn(&Point) -> Option<f64>| {

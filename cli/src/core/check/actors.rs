@@ -1,7 +1,7 @@
 //! The checks about whether an actor could run on two hosts at once.
 //!
 //! One finds stranded sidecars, which have lost their connection to placement and may still run actors that have moved.
-//! The others report on the lease, which makes a sidecar stop its actors when placement falls silent.
+//! The others report on the lease, which makes a sidecar stop its actors when it can no longer reach placement.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -18,6 +18,7 @@ use crate::core::facts::service::Service;
 use crate::core::output::words::{count, minor_version, some};
 
 const STRANDED: &str = "dapr_operator_stranded_sidecars";
+/// Placement's gauge of the sidecars that it no longer gives a lease.
 const WITHDRAWN: &str = "dapr_placement_sidecars_with_withdrawn_lease";
 /// The minor versions of daprd with which the actor lease is tested.
 const TESTED: RangeInclusive<(u32, u32)> = (1, 18)..=(1, 19);
@@ -50,7 +51,7 @@ pub fn stranded(operator: &Service) -> Option<Verdict> {
     ))
 }
 
-/// The name of a flag about placing actors in this service, which is placement or the scheduler.
+/// The full name of a placement flag for this service: `--NAME` in placement, `--placement-NAME` in the scheduler.
 fn flag(service: &Service, name: &str) -> String {
     if service.role == Role::Placement { format!("--{name}") } else { format!("--placement-{name}") }
 }
@@ -88,7 +89,7 @@ pub fn lease(facts: &Facts) -> Option<Verdict> {
     Some(verdict.noting(facts.pods.iter().flat_map(|pods| sidecar_notes(pods))).noting(withdrawal_note(service)))
 }
 
-/// A note if one of several replicas' nodes has so many of them that the others are no majority.
+/// A note if one node runs several replicas, and at least half of all, so that its failure would lose the quorum.
 fn shared_node_note(service: &Service) -> Option<String> {
     let nodes: Vec<_> = service.replicas.iter().filter_map(|replica| replica.pod.node.as_deref()).collect();
     let replicas_on = |node: &str| nodes.iter().filter(|other| **other == node).count();

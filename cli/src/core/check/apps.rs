@@ -15,8 +15,8 @@ const ONE: &str = "app/";
 /// Max number of rows for broken apps, and separately for failures.
 const ROWS: usize = 20;
 
-/// The command that lists these apps. It names their namespace if they share one, because the user may lack the rights
-/// for the others.
+/// The command that lists these apps. It names their namespace if they share one, because the user may lack RBAC
+/// permissions in the others.
 fn list_command<'a>(apps: impl Iterator<Item = &'a AppHealth>) -> String {
     match Vec::from_iter(apps.map(|app| &app.namespace).collect::<BTreeSet<_>>())[..] {
         [namespace] => format!("`kubectl dapr apps --namespace {namespace}`"),
@@ -24,6 +24,7 @@ fn list_command<'a>(apps: impl Iterator<Item = &'a AppHealth>) -> String {
     }
 }
 
+/// The row that summarizes the health of all apps.
 pub fn all(apps: &Apps) -> Verdict {
     if let Some(reason) = apps.read_error() {
         return Verdict::unknown(reason);

@@ -19,6 +19,7 @@ use crate::core::output::words::{items, span, text, when};
 const OWN_CA: &str = "docs/sentry.md#bring-your-own-ca";
 const ROTATION: &str = "docs/sentry.md#a-new-root-without-a-restart";
 const RENEWALS: &str = "docs/external-issuer.md#renewals";
+/// The manual's section on CA migration.
 const MOVING: &str = "docs/external-issuer.md#moving-between-roots";
 /// The metric with the seconds for which sentry can still sign without a renewal of its issuer. Sentry exports it only
 /// while its issuer comes from an external authority.

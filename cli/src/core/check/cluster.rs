@@ -22,7 +22,7 @@ pub struct Right {
     pub is_namespaced: bool,
 }
 
-/// The resource of the guard, which the chart can do without.
+/// The resource of the admission policy that rejects pods which lack their sidecar. The chart also works without it.
 const GUARD: &str = "validatingadmissionpolicies";
 
 pub const RIGHTS: [Right; 9] = [

@@ -71,7 +71,7 @@ fn compare(first: &Value, second: &Value, path: &str, lacking: &mut Vec<String>)
     }
 }
 
-/// An unknown result if a CRD could not be read, for another reason than that it does not exist.
+/// A result with the status unknown if reading a CRD failed for any reason other than that it does not exist.
 fn unreadable(facts: &Facts) -> Option<Verdict> {
     let mut present = facts.definitions.iter().filter(|definition| !definition.is_absent());
     present.find_map(|definition| definition.installed.as_ref().err()).map(Verdict::unknown)
@@ -93,7 +93,7 @@ pub fn installed(facts: &Facts) -> Verdict {
     // Missing fields matter only with this project's operator. Upstream's operator works with upstream's CRDs.
     if !lacking.is_empty() && facts.service(Role::Operator).is_some_and(Service::is_ours) {
         let lacking = some(lacking);
-        // A missing CRD drops nothing, because the API server refuses its objects.
+        // Only an outdated CRD silently drops fields. If a CRD is missing, the API server rejects its objects.
         return if facts.definitions.iter().any(|crd| !crd.is_absent() && crd.is_older()) {
             let message = format!("the CRDs are older than this release, so the API server drops {lacking}");
             Verdict::failed(message, format!("{APPLY}; then apply your resources again"), UPGRADE)

@@ -1,5 +1,5 @@
-//! The checks for setups that rely on something which the chart does not provide by default, because it would leak: the
-//! Role for Secrets, `/backlog`, and default variables for pods without a verified controller.
+//! The checks for setups that rely on something which is off by default because it could leak data: the Role for
+//! reading Secrets, the scheduler's `/backlog`, and a default `dapr.io/env` for pods without a verified controller.
 
 use k8s_openapi::api::core::v1 as k8s;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
@@ -20,14 +20,15 @@ use crate::core::output::words::{items, some, text};
 pub const SECRET_READER: &str = "dapr-secret-reader";
 pub(super) const SECRETS: &str = "docs/security.md#secrets-that-apps-read";
 
-/// Lists the pods of apps that read Secrets with [`SECRET_READER`] in this namespace, if they read any.
+/// Names, for a message, the pods with a sidecar that run as the namespace's ServiceAccount `default`, and so can read
+/// Secrets through [`SECRET_READER`].
 pub(super) fn secret_readers(facts: &Facts, namespace: &str) -> String {
     let is_bound = |pod: &&Pod| pod.namespace == namespace && pod.account == "default";
     let pods: Vec<_> = facts.pods.iter().flatten().filter(is_bound).collect();
     if pods.is_empty() { "no pod with a sidecar".into() } else { listed(&pods) }
 }
 
-/// Warns if [`SECRET_READER`] exists beside the Secret with the CA.
+/// Warns if [`SECRET_READER`] exists in the control plane's namespace, where it exposes the CA's private key.
 pub fn secret_reader(facts: &Facts) -> Option<Verdict> {
     let namespace = facts.secret_readers.iter().flatten().find(|namespace| **namespace == facts.namespace)?;
     let message = format!(

@@ -1,5 +1,5 @@
-//! The checks of `check --pre` before a move from upstream's control plane to this one. Each looks for a setup that
-//! works with upstream, and would behave differently afterwards. `docs/differences.md` lists the differences.
+//! The checks of `check --pre` before a migration from upstream's control plane to this one. Each looks for a setup
+//! that works with upstream, and would behave differently afterwards. `docs/differences.md` lists the differences.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -300,7 +300,7 @@ fn jobs_in_memory(services: &[&k8s::Pod]) -> Option<Verdict> {
     (!is_external && !has_volume).then(|| Verdict::warning(message, fix, TAKEOVER))
 }
 
-/// Warns if the jobs of upstream's scheduler may be too large to be taken over: if etcd's data exceeds a third of a
+/// Warns if the jobs of upstream's scheduler may be too large to be migrated: if etcd's data exceeds a third of a
 /// scheduler's volume, or a quarter of its memory limit. That size includes old revisions, so the jobs may still fit.
 fn room_for_takeover(services: &[&k8s::Pod], claims: &[k8s::PersistentVolumeClaim], facts: &Facts) -> Option<Verdict> {
     let mut metrics = facts.service(Role::Scheduler).into_iter().flat_map(Service::metrics);

@@ -35,7 +35,8 @@ pub struct Facts {
     /// The result of a dry run of a `v1alpha1` Subscription. That is not the stored version, so the API server has to
     /// call the conversion webhook.
     pub conversion: Seen<()>,
-    /// Whether the API server has answered other requests so quickly that a late dry run must have waited for a webhook.
+    /// Whether the API server answered other requests quickly. A dry run that timed out must then have waited for a
+    /// webhook.
     pub is_quick: bool,
     pub anchors: Seen<Vec<Certificate>>,
     pub retired_roots: RetiredRoots,

@@ -194,8 +194,8 @@ impl<'a> Change<'a> {
         ))
     }
 
-    /// Fails if the manifests lack an installed binding for reading Secrets, which a tool would then prune. The one in
-    /// the control plane's namespace is meant to go.
+    /// Fails if the manifests lack an installed RoleBinding for reading Secrets, which a GitOps tool would then prune.
+    /// The one in the control plane's namespace is ignored, because its removal is intended.
     fn secret_reader(&self) -> Option<Verdict> {
         let installed = match &self.facts.secret_readers {
             Ok(namespaces) => namespaces,
@@ -226,7 +226,8 @@ impl<'a> Change<'a> {
         differs.then(|| Verdict::failed(message, fix, "docs/gitops.md#argo-cd"))
     }
 
-    /// Notes that the only replica of placement gets peers. They form a new cluster, which waits for all its members.
+    /// Notes that placement is scaled up from one replica. The replicas then form a new Raft cluster, which starts only
+    /// when all its members run.
     fn placement(&self) -> Option<Verdict> {
         let (old, new) =
             (self.facts.service(Role::Placement)?.wanted?, &self.to.workload(Role::Placement)?["spec"]["replicas"]);

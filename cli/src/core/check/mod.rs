@@ -56,7 +56,7 @@ pub struct Report {
 }
 
 impl Row {
-    /// Whether the row is about neither one app nor one thing that fails, whose IDs have a slash.
+    /// Whether this is a general check. The other rows are about a single app or failure, and have a slash in their ID.
     fn is_general(&self) -> bool {
         !self.id.contains('/')
     }
@@ -231,8 +231,8 @@ impl Report {
         Cell::toned(parts.join(", "), tones.first().copied().unwrap_or_default())
     }
 
-    /// The rows for people. Those that could not be checked for the same reason become one: on a slow cluster, and for a
-    /// user who may see only one namespace.
+    /// The rows to display. Checks that were skipped for the same reason, a timeout or missing RBAC permissions, are
+    /// merged into one row.
     fn folded(&self) -> Vec<Row> {
         let is_denied = |it: &Verdict| self.is_blind() && it.message.starts_with("not checked: you may not");
         let is_late = |it: &Verdict| it.is_late() && it.message.starts_with("not checked");

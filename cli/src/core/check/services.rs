@@ -12,8 +12,8 @@ use crate::core::facts::service::{Service, ServicePod};
 use crate::core::output::words::{count, minor_version, some};
 
 const SYMPTOMS: &str = "docs/troubleshooting.md#symptoms";
-/// After this many seconds without news, a watch of the operator counts as stale. The alert `DaprOperatorCannotWatch`
-/// has the same threshold.
+/// After this many seconds without an update, a watch of the operator counts as stale. The alert
+/// `DaprOperatorCannotWatch` has the same threshold.
 const STALE_SECONDS: f64 = 300.0;
 /// The used fraction above which a limit counts as near. The alert `DaprLimitNear` has the same threshold.
 const NEAR_LIMIT: f64 = 0.8;

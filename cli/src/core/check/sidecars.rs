@@ -100,7 +100,7 @@ fn supported(pods: &[Pod], facts: &Facts) -> Verdict {
     Verdict::ok(if parts.is_empty() { "there are no sidecars".into() } else { parts.join(", ") })
 }
 
-/// When the old root of a rotation stops working. This comes from sentry's metrics and not from the root's certificate,
+/// When the old CA of a root rotation expires. This comes from sentry's metrics and not from the root's certificate,
 /// because the old issuer may expire years before its root.
 fn old_root_end(facts: &Facts) -> Option<Timestamp> {
     let replicas = facts.service(Role::Sentry)?.metrics();

@@ -1,5 +1,5 @@
-//! The checks of placement and the scheduler: their Raft quorums, and the scheduler's store damage, free disk space,
-//! job quota and backups.
+//! The checks of placement and the scheduler: their Raft quorums, and the scheduler's store corruption, free disk
+//! space, job quota and backups.
 
 use jiff::SignedDuration;
 
@@ -107,7 +107,7 @@ fn quorum_by_metrics(service: &Service) -> Verdict {
     }
 }
 
-/// Checks the scheduler's replicas for damaged, replaced or unavailable stores. `None` if no replica reports on its
+/// Checks the scheduler's replicas for corrupt, replaced or unavailable stores. `None` if no replica reports on its
 /// store, as with upstream's scheduler.
 pub fn damage(facts: &Facts, scheduler: &Service) -> Option<Verdict> {
     let with = |health: &str| scheduler.named(|state| state.health.as_deref() == Some(health));

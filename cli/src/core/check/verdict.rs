@@ -62,7 +62,7 @@ impl Verdict {
         self.status == Status::Unknown && self.message.contains(&Unseen::Late.to_string())
     }
 
-    /// The message for people, who see from the status that it is a note.
+    /// The message without the prefix "note: ", which the status column already shows.
     pub(super) fn text(&self) -> &str {
         self.message.trim_start_matches("note: ")
     }

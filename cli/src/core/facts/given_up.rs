@@ -1,5 +1,5 @@
-//! Jobs and reminders for which the scheduler has given up a tick, because its last delivery attempt failed. A tick is
-//! one time at which a job is due. The scheduler's replicas remember these failures, and report them on request.
+//! Jobs and reminders for which the scheduler has given up a tick, because its delivery retries were exhausted. A tick
+//! is one time at which a job is due. The scheduler's replicas remember these failures, and report them on request.
 
 use jiff::{SignedDuration, Timestamp};
 use proto::jobs::v1::{GivenUpJob, Inspection};
@@ -69,7 +69,7 @@ impl GivenUp {
             Some(_) => format!("failed to invoke scheduled actor reminder named: {} due to: ", self.name),
             None => "failed to invoke schedule app job: ".into(),
         };
-        // A line about a job names it only if the app has answered. Other lines are matched by their time alone.
+        // A log line names the job only if the app has answered. Other lines are matched by their time alone.
         let is_its = |line: &&Line| {
             line.time.is_some_and(|time| time.duration_since(self.last_failure).abs() <= SAME_TIME)
                 && (!line.has("processing triggered job ") || line.has(&format!("triggered job {}. ", self.name)))

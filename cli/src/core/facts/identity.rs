@@ -1,5 +1,5 @@
-//! What a sidecar must expect of the control plane, or it is *cut off*: it refuses all services until its pod is
-//! replaced.
+//! The identity of the control plane: its namespace, trust domain and CA. A sidecar that expects a different identity
+//! is *cut off*: it rejects all services of the control plane until its pod is replaced.
 
 use super::certificate::{Certificate, Trust};
 use super::pod::Pod;
@@ -19,7 +19,8 @@ impl Identity {
         Self { namespace: sentry.map(|pod| pod.namespace.clone()), trust_domain: trust_domain.map(Into::into), anchors }
     }
 
-    /// What the pod's sidecar expects that the control plane does not have, if it is cut off.
+    /// Describes how the identity that the pod's sidecar expects differs from this one. `None` if no difference is
+    /// known.
     pub fn mismatch(&self, pod: &Pod) -> Option<String> {
         let daprd = pod.container.as_ref()?;
         let other = |what: &str, expected: &Option<String>, actual: &Option<String>| {

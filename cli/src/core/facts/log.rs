@@ -9,7 +9,7 @@ use crate::core::output::mask;
 /// The message that marks the start of a run. daprd logs it whenever its runtime starts, including after a reload
 /// within the same process.
 const START: &str = "kubernetes mode configured";
-/// The words by which a line tells of a failure if its level does not.
+/// The words that mark a line as a failure even if its log level does not.
 const FAILURE: [&str; 7] = ["error", "errors", "fail", "fails", "failed", "failing", "failure"];
 
 #[derive(Clone, Debug, Default)]

@@ -387,7 +387,8 @@ impl Obstacle {
         }
     }
 
-    /// Whether a warning Event with this reason may tell more. Those of steps that the pod has passed do not.
+    /// Whether a warning Event with this reason may explain the obstacle. A `FailedScheduling` Event is stale once the
+    /// pod has a node, and no Event explains a readiness gate.
     pub fn may_be_told_by(&self, reason: &str) -> bool {
         reason != "FailedScheduling" && !matches!(self, Self::Gated(_))
     }

@@ -26,7 +26,8 @@ pub struct Resource {
     pub generation: Option<u64>,
     #[serde(skip)]
     pub is_actor_store: bool,
-    /// What the operator says of a change that it holds back: which one has ended a sidecar, and how to undo it.
+    /// Set if the operator holds back a change because a sidecar exited after it. Has two parts of the operator's
+    /// status message: which change that was, and how to roll it back.
     #[serde(skip)]
     pub held_change: Option<(String, String)>,
     #[serde(skip)]
@@ -137,7 +138,7 @@ impl Resource {
         self.component_type.as_ref().is_some_and(|name| name.starts_with(start))
     }
 
-    /// What to add to the cause and to the fix of a sidecar that fails to start this Component.
+    /// Returns the suffixes for the message and for the fix of a sidecar that fails to initialize this Component.
     pub fn on_failure(&self) -> (String, String) {
         match &self.held_change {
             Some((change, undo)) => (format!(". {change}"), format!(". {undo}")),

@@ -40,10 +40,10 @@ pub struct Raft {
     pub voters: usize,
     /// The members that are not voters or do not answer. Only the leader reports them.
     pub missing: Vec<String>,
-    /// Only for the scheduler: `false` until it has taken over the jobs of upstream's scheduler, or found that there
-    /// are none.
+    /// Only for the scheduler: `false` until it has migrated the jobs of upstream's scheduler, or found that there are
+    /// none.
     pub complete: Option<bool>,
-    /// A description of the damage, if the scheduler's store is damaged.
+    /// A description of the corruption, if the scheduler's store is corrupt.
     pub damage: Option<String>,
     /// The state of the scheduler's store, such as `unavailable` or `replaced`.
     pub health: Option<String>,

@@ -82,6 +82,7 @@ pub struct Sidecar {
     pub problem: Option<String>,
     /// How the sidecar's trust anchors relate to those that sentry publishes.
     pub roots: Option<Trust>,
+    /// The name of the sidecar's Configuration.
     pub configuration: Option<String>,
     #[serde(skip)]
     pub is_native: bool,

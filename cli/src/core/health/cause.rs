@@ -32,7 +32,7 @@ pub struct Cause {
     /// For a note that may well be a fault, a sentence about what is not known. The app then does not count as healthy.
     #[serde(skip)]
     pub(super) doubt: Option<String>,
-    /// Whether this is a note about an error that no longer shows.
+    /// Whether this is a note about an error that has stopped occurring.
     #[serde(skip)]
     pub(super) has_stopped: bool,
 }
@@ -56,7 +56,7 @@ impl Cause {
         Self { since: self.since.or(since), ..self }
     }
 
-    /// The order of causes: faults, then notes about what goes on, and then those about what has stopped.
+    /// The sort key of causes: faults first, then notes about ongoing problems, and then notes about past ones.
     pub(super) fn rank(&self) -> (bool, bool) {
         (!self.is_fault, self.has_stopped)
     }

@@ -1,5 +1,5 @@
 //! Finds out why jobs and reminders do not reach an app, from the scheduler's records and the sidecars' logs. A *tick*
-//! is one time at which a job is due. The scheduler *gives up* a tick when its last delivery attempt has failed.
+//! is one time at which a job is due. The scheduler *gives up* a tick when its delivery retries are exhausted.
 
 use jiff::SignedDuration;
 
@@ -76,8 +76,8 @@ fn list(app: &Subject<'_>) -> String {
 
 /// The cause if a job or reminder has failed at least `ATTEMPTS` times in a row, although the app has a ready pod. For
 /// a reminder it is only a note, because one failing actor or workflow says little about the app. For a job it is a
-/// fault once the tick has been due for a minute. But a job that waits for a further attempt may have failed while the
-/// app was away, so it counts only if it recurs, and a pod has lately failed a job since it became ready.
+/// fault once the tick has been due for a minute. But a job that waits for a retry may have failed during an outage of
+/// the app. It is a fault only if it is recurring, and a pod has recently failed a job while it was ready.
 fn failing(app: &Subject<'_>) -> Option<Cause> {
     let still_fails = |sidecar: Running<'_>| {
         sidecar.logged(&[JOB_FAILED]).is_some_and(|line| app.is_recent(line) && line.time > sidecar.pod.since)

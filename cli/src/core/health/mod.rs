@@ -75,7 +75,7 @@ pub struct AppHealth {
     /// The app's faults, followed by its notes. Faults of its workloads and pods come first, because they may explain
     /// the others.
     pub causes: Vec<Cause>,
-    /// Sentences about what could not be read from the app's sidecars, or could not be told from it.
+    /// Sentences about what could not be read from the app's sidecars, or could not be concluded from their answers.
     pub not_known: Vec<String>,
     /// Whether the app's sidecars or those of its callers have counted any request of a known kind. If not, `health`
     /// says nothing about whether requests would succeed.
@@ -181,7 +181,8 @@ impl Apps {
 
 fn judge<'a>(app: &Subject<'a>, apps: &[Subject<'a>], hosts: &actors::Hosts<'_>) -> AppHealth {
     let (mut requests, jobs) = (requests::causes(app, apps), jobs::causes(app));
-    // `jobs::causes` says more than the sidecars' job counters, unless only these show a fault.
+    // `jobs::causes` has more detail than the sidecars' job counters. So a cause that comes from these counters is
+    // dropped if `jobs::causes` found one that is at least as severe.
     let is_told = |cause: &Cause| jobs.iter().any(|job| job.is_fault >= cause.is_fault);
     requests.retain(|cause| !is_told(cause) || cause.peers.iter().all(|peer| peer.kind != Kind::Job));
     let found = [

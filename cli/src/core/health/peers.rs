@@ -1,4 +1,4 @@
-//! Explains failing requests from all that is known about their way and their target. For example, the called app may
+//! Explains failing requests from what is known about their route and their target. For example, the called app may
 //! have no ready pod, the Service behind a Component no endpoints, or the sidecar no connection to placement.
 
 use rules::{Severity, nearest, rule};
@@ -56,6 +56,7 @@ impl<'s, 'a> Target<'s, 'a> {
         counts.is_of_api && counts.status() == Some("401") && self.sidecar.daprd.api_token.is_some()
     }
 
+    /// A definite reason why no request to the target can succeed, with its fix. `None` if no such reason is known.
     pub fn obstacle(&self) -> Option<Obstacle> {
         let (peer, counts) = (self.symptom.peer, self.symptom.counts);
         if self.lacks_token() {
@@ -127,6 +128,7 @@ impl<'s, 'a> Target<'s, 'a> {
         })
     }
 
+    /// All apps in the namespace of the sidecar's app, including that app.
     pub fn neighbours(&self) -> impl Iterator<Item = &'s Subject<'a>> {
         self.apps.iter().filter(|other| other.namespace == self.app.namespace)
     }
@@ -190,7 +192,8 @@ impl<'s, 'a> Target<'s, 'a> {
         Some((format!("no running app of this namespace hosts it{other}{stopped}"), fix.into()))
     }
 
-    /// The obstacle if the only app that hosts the called actor type cannot keep state, or is not placed.
+    /// The obstacle if the only app that hosts the called actor type has no working actor state store, or is not
+    /// connected to placement.
     fn of_host(&self) -> Option<Obstacle> {
         let mut hosts = self.neighbours().filter(|app| app.running().any(|one| self.hosts(one)));
         let host = hosts.next().filter(|_| hosts.next().is_none())?;

@@ -1,4 +1,4 @@
-//! Tells of an app's requests that fail, whatever the building block and the cause. [`State::of`] judges them.
+//! Reports an app's failing requests, whatever the building block and the cause. [`State::of`] classifies them.
 
 use std::collections::BTreeMap;
 
@@ -31,6 +31,7 @@ const TOLD_ELSEWHERE: [&str; 11] = [
     "App entered un-healthy",
     "is on trial or held back",
 ];
+/// The caveat for a fault that is based only on old failures, which the cumulative counters never forget.
 const STAYS: &str = "if the app has stopped sending these requests, this stays until its pod is restarted";
 
 pub fn causes<'a>(app: &Subject<'a>, apps: &[Subject<'a>]) -> Vec<Cause> {
@@ -53,7 +54,8 @@ pub fn causes<'a>(app: &Subject<'a>, apps: &[Subject<'a>]) -> Vec<Cause> {
 fn counted(target @ &Target { sidecar, symptom, .. }: &Target<'_, '_>) -> Option<Cause> {
     let (mut streak, (why, fix), peer) = (state::streak(target), target.obstacle().unzip(), symptom.peer);
     let state = State::of(target, &streak, why.is_some())?;
-    // The lines about workflows cannot be told apart, so those of several are neither quoted nor timed.
+    // The log lines of different workflows look alike. If several workflows fail, the log is therefore used neither for
+    // a quote nor for the duration.
     let rivals = sidecar.symptoms().filter(|it| it.peer.kind == Kind::Execution && it.has_failed_repeatedly());
     if peer.kind == Kind::Execution && rivals.count() > 1 {
         streak.0.clear();
@@ -65,7 +67,7 @@ fn counted(target @ &Target { sidecar, symptom, .. }: &Target<'_, '_>) -> Option
         _ => what.clone(),
     };
     let verb = match symptom.extent {
-        // Without a second scrape, the failures may well go on.
+        // Without a second scrape it is not known whether the failures have stopped, so the wording leaves that open.
         _ if symptom.seconds == 0.0 && streak.0.is_empty() => format!("{subject} has had failures"),
         Extent::Ever | Extent::Past if streak.0.is_empty() => format!("{subject} has failed earlier"),
         _ if symptom.counts.errors == 0.0 => format!("{subject} refuses requests"),
@@ -117,7 +119,7 @@ fn title(target @ Target { app, symptom, .. }: &Target<'_, '_>) -> (&'static str
     }
 }
 
-/// The phrase "X has failed for at least 2m", or just "X fails" if the log shows less than `REPEATS` of it.
+/// The phrase "X has failed for at least 2m", or just "X fails" if the logged failures span less than `REPEATS`.
 fn fails(what: &str, streak: &Streak<'_>) -> String {
     streak.lasted().map_or_else(|| format!("{what} fails"), |lasted| format!("{what} has failed{lasted}"))
 }
@@ -173,7 +175,7 @@ fn logged(app: &Subject<'_>, sidecar: Running<'_>, component: &Resource) -> Opti
     let is_its = |line: &&Line| line.component.as_ref() == Some(name) && line.is_error() && !is_of_delivery(line);
     let streak = Streak::of(sidecar.failures().filter(is_its), app.evidence.now, PAUSE);
     let outage = app.evidence.surroundings.outage(component);
-    // A message that the app refuses has come through the Component all the same.
+    // An inbound message proves that the Component works, even if the app then rejects it.
     let works = sidecar
         .recent()
         .any(|(peer, it)| peer.name == *name && (it.successes > 0.0 || peer.kind.is_inbound() && it.requests > 0.0));

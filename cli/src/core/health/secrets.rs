@@ -1,6 +1,6 @@
-//! Finds the Secrets that Kubernetes' RBAC refuses to a sidecar, and writes the commands that grant them. A sidecar
-//! reads Secrets with its pod's ServiceAccount, for the secrets API and for a Component whose `auth.secretStore` has
-//! the type `secretstores.kubernetes`.
+//! Finds the Secrets that a sidecar lacks the RBAC permission to read, and suggests the commands that grant it. A
+//! sidecar reads Secrets with its pod's ServiceAccount, for the secrets API and for a Component whose
+//! `auth.secretStore` has the type `secretstores.kubernetes`.
 
 use literals::names::is_subdomain;
 
@@ -12,11 +12,11 @@ use crate::core::facts::pod::Pod;
 use crate::core::output::words::some;
 use crate::core::traffic::{Kind, Peer};
 
-/// The fix for a request that no command is printed for.
+/// The fix for a denied request that should not be granted, such as one for a Secret of the control plane.
 const OWN_SECRETS: &str =
     "ask for single Secrets of the pod's namespace by their names, and for none that belongs to the control plane";
 
-/// Stands for the name of a Secret in a command. No Secret can have it, so the unchanged command grants nothing.
+/// The placeholder for a Secret's name in a command. It is not a valid name, so the unedited command grants nothing.
 const UNKNOWN: &str = "SECRET";
 
 pub fn causes(app: &Subject<'_>) -> Vec<Cause> {
@@ -40,8 +40,8 @@ fn missing_value(app: &Subject<'_>, pod: &Pod) -> Option<Cause> {
 
 /// What Kubernetes has refused to the pod according to `lines`, and the fix. `None` if no line has such a refusal.
 ///
-/// The author of a Component chooses the names in these lines. So a command has only valid names of Secrets from them, and takes the
-/// namespace and the ServiceAccount from the pod.
+/// The Secret names in these lines are untrusted, because the author of a Component chooses them. So only valid names
+/// get into the suggested command, and the namespace and the ServiceAccount come from the pod.
 fn refusal<'a>(pod: &Pod, lines: impl Iterator<Item = &'a Line>) -> Option<(String, String)> {
     let Pod { namespace, account, .. } = pod;
     let user = format!(" is forbidden: User \"system:serviceaccount:{namespace}:{account}\" cannot ");
@@ -72,8 +72,8 @@ pub fn advice(pod: &Pod) -> String {
     )
 }
 
-/// Whether `name` can be that of a Secret which is not the control plane's. Helm's Secret of a release has its values,
-/// which may include the CA.
+/// Whether it is safe to suggest access to the Secret `name`: it is a valid name, and not a Secret of the control
+/// plane. Helm's release Secrets are excluded too, because the values in them may include the CA.
 fn may_be_granted(pod: &Pod, name: &str) -> bool {
     let home = pod.container.as_ref().and_then(|daprd| daprd.control_plane_namespace.as_deref());
     let may_be_home = home.is_none_or(|home| home.is_empty() || home == pod.namespace);

@@ -35,14 +35,14 @@ pub const UNREACHABLE: [&str; 9] = [
     "available brokers",
     "produced zero addresses",
 ];
-/// The words of the errors that a gRPC client makes itself.
+/// Words that mark an error as coming from the gRPC client itself, rather than from the server.
 const CLIENT: [&str; 5] = ["connection", "context", "transport", "resolver", "eof"];
 const ABSENT: [&str; 4] = ["not found", "does not exist", "not assigned", "failed to get"];
 /// The words of authentication and authorization errors.
 const UNAUTHORIZED: [&str; 8] =
     ["wrongpass", "noauth", "authentication", "unauthenticated", "unauthorized", "denied", "forbidden", "credentials"];
 
-/// The fault if the pod's sidecar expects another control plane than the installed one.
+/// The fault if the pod's sidecar expects another CA, trust domain or namespace than the control plane has.
 pub fn cut_off(app: &Subject<'_>, pod: &Pod) -> Option<Cause> {
     let message = format!("the sidecar is cut off, because it expects {}", app.evidence.identity.mismatch(pod)?);
     Some(Cause::fault("CutOff", message, format!("`{}`", pod.restart_command())).of(pod))

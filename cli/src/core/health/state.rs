@@ -1,5 +1,5 @@
-//! The one rule by which failing requests are judged. It finds the log lines about them, and tells real errors from
-//! the answers of normal work, such as a missing optional secret or the retries of one bad message.
+//! Classifies the failing requests to one target. It finds the log lines about them, and distinguishes real errors from
+//! expected failures, such as a missing optional secret or the retries of one bad message.
 
 use std::collections::BTreeSet;
 
@@ -13,20 +13,20 @@ use crate::core::traffic::{Kind, Peer};
 
 /// Substrings of daprd's log lines about deliveries of messages to the app.
 pub const DELIVERIES: [&str; 3] = ["pub/sub event", "subscribed message", "bulk subscribe"];
-/// The phrases of the errors that are answers of normal work.
+/// Phrases that mark an error as an expected failure.
 const NORMAL: [&str; 8] =
     ["etag", "not found", "not exist", "no such key", "code 404", "code 409", "drop status", "dropping expired"];
 
-/// What the failures of the requests to one target amount to.
+/// The classification of the failing requests to one target.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum State {
-    /// A fault: the target is known to be unable to answer, or errors without a success have lasted.
+    /// A fault: the target is known to be unavailable, or requests persistently end in errors and none succeeds.
     Broken,
-    /// Failures without a success have lasted, but nothing tells them from normal work.
+    /// Requests fail persistently, but the failures may be expected ones.
     Unclear,
-    /// The failures are answers of normal work.
+    /// The failures are expected in normal operation, like an ETag conflict.
     Normal,
-    /// No request succeeds, but that has not lasted.
+    /// No request succeeds, but not yet for long enough to count as persistent.
     Brief,
     /// Some requests to the target fail, and others succeed.
     Partial,
@@ -35,7 +35,8 @@ pub enum State {
 }
 
 impl State {
-    /// The rule for all requests. `None` for an old failure among successes, which nothing else supports.
+    /// Classifies the failures. `is_blocked` says that a definite obstacle is known, such as a backend that is down.
+    /// `None` for an old failure among successes, if no other evidence points to a problem.
     pub fn of(
         target @ Target { app, sidecar, symptom, .. }: &Target<'_, '_>,
         streak: &Streak<'_>,
@@ -45,7 +46,7 @@ impl State {
         let has_lasted = symptom.has_lasted(age) || streak.repeats_for(GRACE);
         Some(match (symptom.extent, meaning(target, streak)) {
             (Extent::Some, _) => Self::Partial,
-            // Many apps ask for their Secrets only at their start, and Kubernetes may have refused some.
+            // Many apps read their Secrets only at startup, so an old failure may be a denial that still matters.
             (Extent::Past, _) if secrets::is_kubernetes_store(app, symptom.peer) && streak.0.is_empty() => {
                 Self::Stopped
             }
@@ -64,7 +65,7 @@ impl State {
 pub fn is_about(target: &Target<'_, '_>, line: &Line) -> bool {
     let Peer { kind, name, topic } = target.symptom.peer;
     match kind {
-        // A retry is logged without its error, and also for an answer of normal work.
+        // A retry is logged without its error, and also after an expected failure.
         _ if line.has("Error processing operation") => false,
         // daprd logs each failed delivery itself. A Component's own line may quote the message's key.
         Kind::Consume => {
@@ -77,7 +78,8 @@ pub fn is_about(target: &Target<'_, '_>, line: &Line) -> bool {
         _ if line.has_any(&DELIVERIES) => false,
         Kind::Job => line.has_any(&["triggered job", "app job"]),
         Kind::Schedule => line.names("job") && !line.has("invoke"),
-        // These lines name an instance, and not its workflow. One that has hardly failed cannot have repeated them.
+        // These lines name an instance, and not its workflow. So they are attributed only to a workflow that has failed
+        // repeatedly.
         Kind::Execution if !target.symptom.has_failed_repeatedly() => false,
         Kind::Execution | Kind::Reminder if *kind == Kind::Execution || name.starts_with(INTERNAL) => {
             line.has(": execution ") && line.has("Workflow actor") != name.ends_with(".activity")
@@ -96,12 +98,13 @@ pub fn is_about(target: &Target<'_, '_>, line: &Line) -> bool {
 
 /// The error that the log keeps repeating about the target.
 pub fn streak<'a>(target @ Target { app, sidecar, symptom, .. }: &Target<'_, 'a>) -> Streak<'a> {
-    // Events may be rare. If none has ever got through, a long pause between their errors does not mean that it is over.
+    // Inbound events may be rare. If none has ever succeeded, a long pause between errors does not mean that the
+    // problem is over.
     let pause = if symptom.has_worked() || !symptom.peer.kind.is_inbound() { PAUSE } else { RECENT };
     Streak::of_last(sidecar.failures().filter(|line| is_about(target, line)), app.evidence.now, pause)
 }
 
-/// What the failures amount to if they last.
+/// The state that the failures have if they persist: `Broken`, `Normal` or `Unclear`.
 fn meaning(target @ Target { sidecar, symptom, .. }: &Target<'_, '_>, streak: &Streak<'_>) -> State {
     let lines =
         sidecar.failures().filter(|line| is_about(target, line) && line.time >= streak.0.last().and_then(|it| it.time));
@@ -109,7 +112,7 @@ fn meaning(target @ Target { sidecar, symptom, .. }: &Target<'_, '_>, streak: &S
     let are_retries = (1..FAILURES.into()).contains(&ids.collect::<BTreeSet<_>>().len());
     let is_http_binding = target.component().is_some_and(|one| one.has_type("bindings.http"));
     match () {
-        // A delivery is refused without an error only on purpose, and without a log line if no route matches.
+        // A refusal without an error is intended: the app dropped the message, or no route matched it.
         () if symptom.peer.kind == Kind::Consume && symptom.counts.errors == 0.0 => State::Normal,
         () if are_retries && !holds_up_messages(target) => State::Normal,
         () if streak.status() == Some("404") && is_for_all_apps(target) => {

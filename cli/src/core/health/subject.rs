@@ -36,7 +36,7 @@ pub struct Subject<'a> {
     pub workloads: Vec<&'a Workload>,
     /// The app's jobs, and the reminders of its actor types and workflows.
     pub jobs: Vec<&'a Job>,
-    /// The app's jobs and reminders that the scheduler has given up, latest failure first.
+    /// The app's jobs and reminders whose delivery retries were exhausted, latest failure first.
     pub given_up: Vec<&'a GivenUp>,
     /// The warning Events about the app's pods and workloads.
     events: Vec<&'a Event>,
@@ -75,7 +75,7 @@ impl<'a> Running<'a> {
         self.reading().into_iter().flat_map(|reading| &reading.recent)
     }
 
-    /// Whether the sidecar was given no address for placement or the scheduler, which turns off what needs them.
+    /// Whether the sidecar was given no address for placement or the scheduler, which disables what depends on it.
     pub fn lacks_address(self, role: Role) -> bool {
         self.daprd.flag(&format!("--{}-host-address", role.name())).is_none_or(str::is_empty)
     }
@@ -86,6 +86,7 @@ impl<'a> Running<'a> {
         if self.lacks_address(role) { off } else { app.way_to(role) }
     }
 
+    /// Whether the sidecar has counted any request for this Component.
     pub fn has_used(self, component: &str) -> bool {
         self.answers.into_iter().flat_map(Answers::flows).any(|(peer, _)| peer.name == component)
     }

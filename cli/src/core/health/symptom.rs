@@ -12,12 +12,12 @@ use crate::core::traffic::{Counts, Kind, Peer, Reading};
 pub const FAILURES: u8 = 3;
 /// The min number of failures that is not dismissed as the retries of one message, job, reminder or activity.
 const RETRIES: u8 = 10;
-/// The min number of successes that shows that requests used to succeed as a rule.
+/// The min number of successes which shows that the requests normally succeed.
 const HABIT: u8 = 10;
-/// How long a failure must have gone on before it is reported from the log, or counts as lasting by the counters.
+/// How long a failure must persist before it is reported from the log, or counts as persistent in the counters.
 pub const REPEATS: SignedDuration = SignedDuration::from_secs(20);
 /// The HTTP and gRPC statuses with which the other end rejects a request whatever it asks for. Unlike a 404 or a
-/// conflict, they are no answers of normal work.
+/// conflict, they are not expected in normal operation.
 const REJECTIONS: [&str; 10] =
     ["401", "403", "405", "413", "415", "431", "7", "16", "PermissionDenied", "Unauthenticated"];
 /// The usual max gap between two log lines of the same failure, and between its last line and now. A longer gap ends a
@@ -74,6 +74,8 @@ impl<'a> Symptom<'a> {
         })
     }
 
+    /// Whether any request to the peer has succeeded since the sidecar started. See `Counts::proper_successes` for
+    /// which successes count.
     pub fn has_worked(&self) -> bool {
         !self.total.only_fails()
     }
@@ -88,14 +90,14 @@ impl<'a> Symptom<'a> {
         errors > ambiguous && errors >= refusals || self.counts.status().is_some_and(|it| REJECTIONS.contains(&it))
     }
 
-    /// Whether requests that used to succeed as a rule now end in errors, which normal work does not explain.
+    /// Whether requests that normally succeeded now end in errors, which suggests a real fault.
     pub fn has_changed(&self) -> bool {
         self.counts.errors > self.counts.refusals && self.total.proper_successes() >= HABIT.into()
     }
 
-    /// Whether the counters show that requests have only failed for some time. Counters have no timestamps, so this is
-    /// an estimate: the failures so far are as many as `REPEATS` bring at the present rate. Or else no request has ever
-    /// succeeded, and one has failed for each minute of the sidecar's `age`, so that an old burst fades.
+    /// Whether the counters show a persistent failure. They have no timestamps, so this is an estimate: at the current
+    /// failure rate, the failures so far took at least `REPEATS`. It also holds if no request has ever succeeded and at
+    /// least one has failed per minute of the sidecar's `age`, which excludes an old burst.
     pub fn has_lasted(&self, age: Option<SignedDuration>) -> bool {
         let is_retried = self.peer.kind.is_inbound() && !matches!(self.peer.kind, Kind::Serve | Kind::InputBinding);
         let (failures, minutes) = (self.total.failures(), age.map_or(0.0, |age| age.as_secs_f64() / 60.0));
@@ -106,8 +108,8 @@ impl<'a> Symptom<'a> {
             && (goes_on || !self.has_worked() && (1.0..=failures).contains(&minutes))
     }
 
-    /// The counts for a message. "3 of 4 in 2s, 9 of 70 since the sidecar started, with 500" means that so many
-    /// requests have failed, mostly with the status 500.
+    /// Formats the failed share of the requests and the statuses of the failures, as in "3 of 4 in 2s, 9 of 70 since
+    /// the sidecar started, with 500".
     pub fn figures(&self) -> String {
         let share = |it: &Counts| {
             let failed = if self.counts.errors > 0.0 { it.errors } else { it.refusals };
@@ -148,7 +150,8 @@ impl<'a> Streak<'a> {
         self.0.last()?.time
     }
 
-    /// The phrase " for at least 2m" if the newest line's error has lasted. Earlier lines may have had another cause.
+    /// The phrase " for at least 2m" if the newest line's error has repeated for at least `REPEATS`. Lines with another
+    /// text do not count, because they may have had another cause.
     pub fn lasted(&self) -> Option<String> {
         let first = self.0.iter().take_while(|line| line.plain_words().eq(self.0[0].plain_words())).last()?;
         let time = self.0[0].time?.duration_since(first.time?);

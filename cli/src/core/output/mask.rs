@@ -21,8 +21,8 @@ const QUOTED: &str =
 /// The patterns of credentials. In each match, the first capture group is kept, as is the second if there is one, and
 /// the rest becomes `***`. `NAME`, `WORD`, `QUOTED` and `HOST` are placeholders that `PATTERNS` expands.
 const CREDENTIALS: [&str; 18] = [
-    // Whatever a parser rejects. A parser that stumbles over a special character of a password takes the pieces for a
-    // host, a port or an escape, so their form does not show what they are. Go quotes with `"`, and pgx with backticks.
+    // Any text that a parser rejects. A special character in a password makes a parser take the pieces for a host, a
+    // port or an escape, so they no longer look like a credential. Go quotes with `"`, and pgx with backticks.
     concat!(
         r"((?:\bpars(?:e|ing)|invalid (?:port|host|URL escape|character|database number|duration)) |ParseAddr\()",
         r#"(?:\\"(?:\\\\\\"|[^"])*"|"(?:\\.|[^"])*"|`(?s:.*?)(`: |$))"#,

@@ -81,6 +81,7 @@ fn words(command: &str) -> impl Iterator<Item = &str> {
     command.split(|c: char| c.is_whitespace() || "=\"'`,".contains(c)).filter(|word| !word.is_empty())
 }
 
+/// Whether the flag is one of `FLAGS`, and so takes a folder of resources as its value.
 fn has_folder(flag: &str) -> bool {
     FLAGS.iter().any(|known| flag == *known || flag.strip_prefix('-') == Some(known))
 }

@@ -11,8 +11,8 @@ use crate::core::facts::seen::Seen;
 use crate::core::output::mask::quote;
 use crate::core::output::words::some;
 
-/// The variables that the injector sets by itself, without the trust anchors. Those of other webhooks may differ between
-/// a dry run and every real pod.
+/// The environment variables that the injector sets by itself, apart from the trust anchors. Variables from other
+/// webhooks are not compared, because they may differ between a dry run and every real pod.
 const VARIABLES: [&str; 8] = [
     "NAMESPACE",
     "POD_NAME",
@@ -23,7 +23,7 @@ const VARIABLES: [&str; 8] = [
     "APP_API_TOKEN",
     "GOMEMLIMIT",
 ];
-/// The variable in which the injector lists those that it has set for the pod's annotations.
+/// The variable in which the injector lists the names of the variables that it has set from the pod's annotations.
 const ANNOTATED: &str = "DAPR_ENV_KEYS";
 /// The prefix of the sysctls that the injector sets.
 const KEEPALIVES: &str = "net.ipv4.tcp_keepalive_";
@@ -107,7 +107,8 @@ impl Sidecar {
         let image = (self.image != given.image).then(|| format!("image: {} instead of {}", self.image, given.image));
         let flags = self.arguments.keys().chain(given.arguments.keys());
         let flags = flags.filter(|flag| self.arguments.get(*flag) != given.arguments.get(*flag)).map(String::as_str);
-        // A dry run lacks the variables of a default for `dapr.io/env`, so those that only this sidecar lists are left out.
+        // A dry run lacks the variables from a default `dapr.io/env`. So ignore variables that only this sidecar lists
+        // in `ANNOTATED`.
         let own = VARIABLES.into_iter().filter(|name| self.annotated().all(|listed| listed != *name));
         let variables = own.chain(given.annotated()).filter(|it| self.variables.get(*it) != given.variables.get(*it));
         let sysctls = self.sysctls.iter().chain(&given.sysctls);

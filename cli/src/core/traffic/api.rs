@@ -43,9 +43,9 @@ fn of_path(path: &str) -> Option<Peer> {
     Some(Peer::new(kind, name, None))
 }
 
-/// Determines the kind of a gRPC request from its method. Of the requests of other sidecars, only the calls of
-/// actors count here. `None` also for those of workflow workers and of this plugin, for those about the sidecar itself,
-/// and for the streams of subscribers, whose messages are counted as deliveries.
+/// Determines the kind of a gRPC request from its method. `None` for requests that do not count: those from other
+/// sidecars except actor calls, those from workflow workers and this plugin, those about the sidecar itself, and
+/// subscribers' streams, whose messages are counted as deliveries.
 fn of_method(method: &str) -> Option<Peer> {
     let kind = match method.trim_start_matches('/').split_once('/')? {
         ("TaskHubSidecarService", name) if !["StartInstance", "RaiseEvent"].contains(&name) => return None,
@@ -71,7 +71,7 @@ fn outcome(kind: Kind, status: &str) -> Outcome {
     match status {
         _ if status == "OK" || status.starts_with(['1', '2', '3']) => Outcome::Success,
         "409" | "Aborted" | "AlreadyExists" | "Canceled" => Outcome::Refusal,
-        // Nothing is known about such a building block, so what is missing may be an index or a file.
+        // For an unknown building block, `NotFound` may just mean a missing index or file, and not a missing Component.
         "NotFound" if kind == Kind::Other => Outcome::Refusal,
         _ if kind.has_component() || matches!(status, "401" | "403") => kind.failure(),
         "InvalidArgument" | "NotFound" | "ResourceExhausted" | "FailedPrecondition" | "OutOfRange"

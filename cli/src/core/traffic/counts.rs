@@ -135,13 +135,14 @@ impl Counts {
         self.errors + self.refusals
     }
 
-    /// The number of successes without the reads of state. Those count only if some reads have failed too.
+    /// The successes which show that the peer works. A full or read-only state store still answers reads, so successful
+    /// reads of state are subtracted, unless some reads have failed too.
     pub fn proper_successes(&self) -> f64 {
         let [good, bad] = self.reads;
         self.successes - if bad > 0.0 { 0.0 } else { good }
     }
 
-    /// Whether there are failures, and no proper successes.
+    /// Whether there are failures, and no successes in the sense of `proper_successes`.
     pub fn only_fails(&self) -> bool {
         self.failures() > 0.0 && self.proper_successes() <= 0.0
     }
@@ -173,6 +174,7 @@ impl Counts {
         self.add_latencies(other, factor);
     }
 
+    /// Adds the latency histogram of `other`, multiplied by `sign`, which can be any factor as in `add`.
     pub fn add_latencies(&mut self, other: &Self, sign: f64) {
         // Two sidecars may have different bucket bounds. For a bound that one histogram lacks, use the count of its
         // next lower bound.

@@ -7,7 +7,7 @@ use super::counts::{Counts, Flows, Kind};
 use super::scrape::Scrape;
 use crate::core::facts::seen::{Seen, Unseen};
 
-/// For how many seconds, or else for how many requests, only failures must be seen to rule out chance.
+/// The thresholds (seconds, failed requests) for a run of failures. Reaching either one rules out chance.
 const SURE_AFTER: (f64, f64) = (7.0, 10.0);
 
 #[derive(Clone, Debug, Default)]
@@ -45,8 +45,8 @@ impl Reading {
         self.total.iter().any(|(peer, counts)| counts.errors > 0.0 || counts.refusals > 0.0 && peer.kind != Kind::Serve)
     }
 
-    /// Whether it may be chance that the `recent` requests to a peer have only failed for `seconds`, given that others
-    /// in its `total` have succeeded.
+    /// Whether the `recent` requests to a peer may all have failed by chance: earlier ones in `total` have succeeded,
+    /// and neither `seconds` nor the number of failures has reached `SURE_AFTER`.
     pub fn is_chance(recent: &Counts, total: &Counts, seconds: f64) -> bool {
         recent.only_fails() && !total.only_fails() && seconds < SURE_AFTER.0 && recent.failures() < SURE_AFTER.1
     }

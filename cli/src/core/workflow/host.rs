@@ -17,7 +17,8 @@ use crate::core::output::words::{items, text};
 #[derive(Debug, Default)]
 pub struct Hosts {
     apps: BTreeMap<(String, String), Host>,
-    /// When the reminders were read. `None` unless all of them were, so that none can be said to be missing.
+    /// When the reminders were read. `None` if some could not be read, in which case no reminder may be reported as
+    /// missing.
     pub all_read_at: Option<Timestamp>,
 }
 
@@ -128,7 +129,8 @@ impl Host {
         self.workers == 0 && !self.is_silent
     }
 
-    /// The service that a worker's sidecar is not connected to, if no worker of the app is connected to both.
+    /// If every worker's sidecar is disconnected from placement or the scheduler, names the service that the first one
+    /// lacks.
     pub fn cut_off_from(&self) -> Option<&'static str> {
         self.cut_off.first().copied().filter(|_| self.cut_off.len() == self.workers && !self.is_silent)
     }

@@ -76,8 +76,9 @@ impl Workflows {
         children.filter(|key| !is_read(key)).take(CHILDREN).collect()
     }
 
-    /// Gives each parent the cause of a child that holds it up, through `GENERATIONS` levels. `missing` are the children
-    /// that their stores do not have. A parent that is suspended or already stuck keeps its own cause.
+    /// Gives each parent the cause of a child that holds it up, through `GENERATIONS` levels. `missing` are the
+    /// children that do not exist in their state stores. A parent that is suspended or already stuck keeps its own
+    /// cause.
     pub fn blame_children(&mut self, missing: &[[String; 3]]) {
         let lost =
             missing.iter().map(|key| (key.clone(), Standstill::lost(&format!("its child {} does not exist", key[2]))));

@@ -1,6 +1,6 @@
 //! Explains what an unfinished workflow instance is waiting for, and decides whether it is stuck on a fault or waiting
 //! normally. The evidence is its history, its reminders in the scheduler, and its sidecars' logs. A *turn* is one run
-//! of the workflow's code. Each step that it waits for is compared with the reminder that should bring it about.
+//! of the workflow's code. Each step that it waits for is compared with the reminder that should trigger it.
 
 use std::collections::BTreeMap;
 
@@ -48,6 +48,7 @@ fn has_failed(failed: &[&Step]) -> String {
 }
 
 impl Instance {
+    /// Determines what the instance is waiting for, and stores that in `standstill` and `children`.
     pub fn explain(&mut self, hosts: &Hosts, logs: &[Log], now: Timestamp) {
         let Some(host) = hosts.get(&self.namespace, &self.app_id) else { return };
         let case = Case { instance: self, host, hosts, logs, now };
@@ -60,7 +61,8 @@ impl Instance {
         self.advise_new_start();
     }
 
-    /// Gives an instance whose work is lost the commands that end it and run it again, as far as there are any.
+    /// If the instance is stuck with the reason `WorkLost`, sets its fix to the available commands that terminate and
+    /// rerun it.
     pub fn advise_new_start(&mut self) {
         let fix = self.command(Action::Terminate).map(|terminate| match self.command(Action::Rerun) {
             Some(rerun) => format!("`{terminate}`, and then `{rerun}`, which repeats its activities"),
@@ -87,8 +89,8 @@ impl Instance {
 }
 
 impl Standstill {
-    /// The cause if what a workflow waits for can no longer come about. `why` says so, and
-    /// [`Instance::advise_new_start`] completes the fix.
+    /// The cause if a workflow waits for something that can no longer happen. `why` is the explanation for the message,
+    /// and [`Instance::advise_new_start`] completes the fix.
     pub fn lost(why: &str) -> Self {
         stuck(LOST, format!("{why}, but it still waits for that"), "terminate it, and start it anew")
     }
@@ -227,8 +229,8 @@ impl<'a> Case<'a> {
         })
     }
 
-    /// The cause if a timer or an activity has no reminder that could end it. An instance with a reminder for its next
-    /// turn may be about to go on, and one with a janitor runs its activities without reminders.
+    /// The cause if a timer or an activity has no reminder that could end it. `None` if the instance has a reminder for
+    /// its next turn, which may be about to run, or a `JANITOR` reminder, with which activities need none of their own.
     fn without_reminder(&self) -> Option<Standstill> {
         let is_settled = self.hosts.all_read_at?.duration_since(self.instance.updated?) >= GRACE_PERIOD;
         (is_settled && self.turns().iter().all(|job| job.name.starts_with("timer"))).then_some(())?;
