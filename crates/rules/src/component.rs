@@ -16,7 +16,7 @@ const ADDRESSES: [&str; 9] =
 /// With `"false"` in this annotation, the operator sends the changes of a Component to all sidecars at once.
 pub const CANARY_ANNOTATION: &str = "dapr.io/canary";
 
-/// What daprd replaces in the value of every setting.
+/// The placeholders that daprd replaces in the value of every setting.
 pub const PLACEHOLDERS: [&str; 4] = ["{appID}", "{namespace}", "{podName}", "{uuid}"];
 
 pub fn has_placeholder(value: &str) -> bool {

@@ -23,11 +23,13 @@ pub enum Purpose {
     Watchdog,
     /// The sidecar is stranded: it has lost its connection to placement, and does not reconnect.
     Stranded,
-    /// The sidecar is stranded without a lease, and its actors have moved to other pods, so an actor may now run in two places.
+    /// The sidecar is stranded without a lease, and its actors have moved to other pods. An actor may now run in two
+    /// places (split brain).
     ActorsMoved,
-    /// The sidecar does not trust the current root certificate, and will lose its connections when the old root ends.
+    /// The sidecar does not trust the current root certificate, and will lose its connections when the old root
+    /// expires.
     OldRoot,
-    /// The sidecar does not trust the current root certificate, and the old root is in its last days.
+    /// The sidecar does not trust the current root certificate, and the old root expires within days.
     EndingRoot,
     /// `kubectl dapr restart` does a rolling restart of the pod's workload.
     Restart,

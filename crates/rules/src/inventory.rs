@@ -19,6 +19,7 @@ pub struct Inventory {
     /// Kinds whose objects were all added, in every namespace.
     listed: BTreeSet<Kind>,
     control_plane_namespace: Option<String>,
+    /// Whether unknown apps in `scopes` are reported even in a namespace without any app.
     pub(crate) always_checks_scopes: bool,
     /// The folder whose objects are being checked, in a view for that folder (see the module `copies`). It is set only
     /// if folders define some object differently. Objects in other folders may then be alternatives, such as for

@@ -148,7 +148,8 @@ impl Object {
     }
 }
 
-/// Whether a value is one line that ends in a line break, as `echo` writes it. A document, such as JSON, may end so.
+/// Whether a value is a single line with a trailing newline, as `echo` writes it. A value that looks like JSON or XML
+/// does not count, because the newline is harmless there.
 fn has_stray_newline(value: &[u8]) -> bool {
     let line = str::from_utf8(value).unwrap_or_default();
     line.ends_with('\n') && !line.trim_end().contains('\n') && !line.starts_with(['{', '[', '<'])

@@ -12,12 +12,12 @@ use crate::report::Report;
 use crate::rule::{CHANGING_CONSUMER, ODD_PLACEHOLDER};
 use crate::sidecar::finding::quoted;
 
-/// The settings that name the position of a consumer at its broker.
+/// The settings that name a consumer or its group, under which the broker tracks what has been consumed.
 const CONSUMERS: [&str; 5] = ["consumerID", "consumerGroup", "queueGroupName", "durableName", "queueName"];
 /// The settings that name where a state store or a lock keeps its keys.
 const PLACES: [&str; 6] = ["keyPrefix", "tableName", "table", "collectionName", "collection", "databaseName"];
 
-/// The name and the value of each setting.
+/// The name and the value of each entry in the Component's `spec.metadata`.
 fn settings(component: &Object) -> impl Iterator<Item = (&str, &Value)> {
     items(&component.spec()["metadata"]).iter().map(|entry| (text(&entry["name"]), &entry["value"]))
 }
@@ -26,7 +26,8 @@ fn is_among(names: &[&str], name: &str) -> bool {
     names.iter().any(|known| known.eq_ignore_ascii_case(name))
 }
 
-/// Reports the settings that name something which should outlast a pod, but have this placeholder.
+/// Reports the settings in `CONSUMERS` and `PLACES` that contain `placeholder`, whose value changes from pod to pod
+/// although these names must stay the same.
 fn changing(report: &mut Report<'_>, placeholder: &str, problem: &str) {
     let object = report.object;
     let keeps_keys = ["state.", "lock."].iter().any(|category| type_of(object).starts_with(category));
@@ -68,7 +69,8 @@ fn misspelt(value: &str) -> Option<(&str, &'static str)> {
     })
 }
 
-/// Only the pods of a StatefulSet keep their names. An app of which only pods are known may have any controller.
+/// Reports `{podName}` in a name that must stay the same, if an app's pods get new names when they are replaced. Only a
+/// StatefulSet keeps the names. An app that is known only by its pods is skipped, because it may be a StatefulSet.
 pub fn together(report: &mut Report<'_>, namespace: &Namespace<'_>) {
     let object = report.object;
     if !settings(object).any(|(_, at)| text(at).contains("{podName}")) {

@@ -106,10 +106,10 @@ fn annotations_of_pod(
     }
 }
 
-/// Reports deprecated annotations. Each fix leaves daprd with the settings that it has now: a successor counts bytes
-/// instead of MiB or KiB, and one that is set already has priority.
+/// Reports deprecated annotations. Each suggested fix keeps daprd's current settings: it adds the unit, because the new
+/// annotations count bytes instead of MiB or KiB, and it leaves a new annotation alone if that is already set.
 fn deprecated(report: &mut Report<'_>, workload: AppWorkload<'_>, options: &Options<'_>) {
-    // daprd takes 0 and negative numbers as they are, in both annotations.
+    // Zero and negative numbers get no unit, because daprd reads them in the same way in both annotations.
     let size = |old: Option<i64>, new: Option<&str>, unit| {
         old.filter(|_| new.is_none()).map(|number| format!("{number}{}", if number > 0 { unit } else { "" }))
     };

@@ -148,7 +148,8 @@ pub fn parse_release(text: &str) -> Option<[u32; 3]> {
     Some([numbers.next()??, numbers.next()??, numbers.next().flatten().unwrap_or_default()])
 }
 
-/// Whether a sidecar with this image tag may hang at the end of its lease on actors. From 1.18.5 on, daprd reconnects.
+/// Whether a sidecar with this image tag may hang when its actor lease expires. From 1.18.5 on, daprd reconnects. True
+/// if the tag is missing or not a version.
 pub fn may_hang_after_lease(tag: Option<&str>) -> bool {
     tag.and_then(parse_release).is_none_or(|release| release < [1, 18, 5])
 }

@@ -50,7 +50,8 @@ pub fn reported(pod: &Pod) -> &str {
     if is_legal(id) { id } else { "" }
 }
 
-/// A dash at the end would be valid in the name of the Service, but the id is also the value of a pod label.
+/// Whether `id` is a valid app id. A trailing dash is rejected although `<id>-dapr` would be a valid Service name,
+/// because the id is also the value of a pod label.
 fn is_legal(id: &str) -> bool {
     !too_long(id) && is_part(id)
 }

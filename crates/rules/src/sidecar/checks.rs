@@ -23,7 +23,7 @@ const DEFAULT_INTERVAL_SECONDS: i32 = 5;
 pub const AUTOMOUNT: &str = "spec.automountServiceAccountToken";
 /// Where Kubernetes clients look for the service account token.
 const API_TOKEN_PATH: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
-/// The annotations that limit a size, each with the least number of bytes that can be meant, and with its usual unit.
+/// The annotations that limit a size, each with the smallest plausible value in bytes, and with its usual unit.
 static SIZES: [(&Annotation, f64, &str); 3] =
     [(&key::MAX_BODY_SIZE, 1000.0, "Mi"), (&key::READ_BUFFER_SIZE, 1000.0, "Ki"), (&key::MEMORY_LIMIT, 1e6, "Mi")];
 

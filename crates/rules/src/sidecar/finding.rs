@@ -25,11 +25,11 @@ pub enum Problem {
     /// The value has the wrong type.
     #[error("{found} is not {wanted}")]
     Malformed {
-        /// The value in quotes, or words for a value that must not be repeated.
+        /// The value in quotes, or a description in its place if the value may be secret.
         found: String,
         wanted: String,
     },
-    /// The value is a valid size, but far too small to be meant.
+    /// The value is a valid size, but implausibly small.
     #[error("{found} means only {bytes} bytes{}", did_you_mean(meant.as_deref()))]
     TooSmall {
         /// The value, in quotes.
