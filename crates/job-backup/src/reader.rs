@@ -12,8 +12,8 @@ use proto::jobs::v1::Job;
 
 use super::frames::{FileError, FrameReader};
 
-/// Maximum size of a job's description, in bytes. A description was once part of a Raft log entry, which has the same
-/// limit.
+/// Maximum size of a job's description, in bytes. Every description has passed through a Raft log entry, which has the
+/// same limit.
 const MAX_DESCRIPTION: usize = 4 << 20;
 /// Maximum size of a job's content, in bytes. It equals the largest allowed value of `--max-job-size`.
 const MAX_CONTENT: usize = 1 << 30;

@@ -1,9 +1,9 @@
-//! Reads the fields of a pod that need more than a look: its readiness, its controller, and the tag of an image.
+//! Helpers that derive a pod's readiness, its controller, and the tag of an image.
 
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 
-/// Whether the pod has the condition `Ready`, which it may keep while it is deleted.
+/// Whether the pod has the condition `Ready`, which it may still have while it is terminating.
 pub fn is_ready(pod: &Pod) -> bool {
     let mut conditions = pod.status.iter().flat_map(|status| &status.conditions).flatten();
     conditions.any(|condition| condition.type_ == "Ready" && condition.status == "True")
