@@ -24,8 +24,8 @@ use crate::core::notice::Notice;
 use crate::fair_queue::FairQueue;
 use crate::owners::{LookupError, PAUSE, look_up};
 
-/// Max number of queued notices, each of a few KiB. Dropping one is harmless, because a lasting problem causes further
-/// notices.
+/// Max number of queued notices, each of a few KiB. Dropping one is harmless, because a persistent problem causes
+/// further notices.
 const MAX_WAITING: usize = 256;
 const GET_TIMEOUT: Duration = Duration::from_secs(3);
 

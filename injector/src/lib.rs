@@ -9,6 +9,7 @@
 //! | `injector.watches` | the state of the cluster | API server (watch) | `injector.webhook` | stop |
 //! | `injector.webhook` | connections of the API server | API server (reviews, get) | answers | stop, after draining |
 //! | `injector.ca-bundle`, `injector.advice-ca-bundle` | nothing | `injector.identity`, API server (watch) | API server (patch) | stop |
+//! | `injector.last-ca-bundle` | nothing | `injector.identity`, API server (watch) | API server (patch) | stop |
 //! | `injector.notices` | messages for controllers | `injector.webhook`, API server (get) | `injector.events` | stop |
 //! | `injector.events` | unsent Events | `injector.notices` | API server (create) | stop |
 //! | `injector.health`, `injector.metrics` | their listeners | kubelet, Prometheus | answers | stop |

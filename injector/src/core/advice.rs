@@ -1,5 +1,5 @@
-//! The validating webhook, called *advice*: it warns the user who applies a workload about problems that its pods will
-//! have.
+//! The validating webhook for admission warnings, called *advice*: it warns the user who applies a workload about
+//! problems that its pods will have.
 //!
 //! It exists because admission warnings about a pod reach only the pod's creator, usually a controller, which drops
 //! them. A workload is rejected only if its pods would have no working sidecar, and only with `--advice=deny`.

@@ -99,6 +99,7 @@ pub enum Denial {
          injector's log tells why"
     )]
     FailedLookup,
+    /// The pod needs a large patch, of at most `patch` bytes, and the review has no permit to build one.
     #[error("the injector is busy with other large patches, and the pod needs one of up to {patch} bytes; try again")]
     Busy { patch: usize },
     /// The app id is invalid.

@@ -126,8 +126,8 @@ fn refuse_user(request: &Request<'_>) -> Decision {
 }
 
 /// Admits the pod without a sidecar. The reason is also written into an annotation of the pod, because its controller
-/// drops admission warnings. For a very large pod the annotation is empty, but it still tells the guard that the
-/// injector has seen the pod.
+/// drops admission warnings. For a very large pod the annotation is empty, but it still tells the chart's admission
+/// policy that the injector has seen the pod.
 fn skip(request: &Request<'_>, outcome: Outcome, finding: PodFinding) -> Decision {
     let has_annotations = |pod: &&RawValue| matches!(Enabled::of(pod), Ok(Enabled::Yes | Enabled::Almost(_)));
     let reason = |pod: &RawValue| if pod.get().len() < MAX_ANNOTATED { finding.to_string() } else { String::new() };
