@@ -183,7 +183,8 @@ impl BundleReconciler {
                 }
                 Err(error) => {
                     self.report_problem(&mut reported, &error);
-                    // The read that follows a repair at once must not be repeated without a pause.
+                    // The interval is zero right after a write. Restore it, so that a failing read is not retried in a
+                    // busy loop.
                     if interval.is_zero() {
                         interval = self.store.poll_interval();
                     }
@@ -345,7 +346,7 @@ impl BundleReconciler {
         Ok(())
     }
 
-    /// Fills in what is missing in the snapshot.
+    /// Returns `snapshot` with its missing X.509 and JWT material filled in from the sources `x509` and `jwt`.
     fn create(
         &self,
         snapshot: &Snapshot,

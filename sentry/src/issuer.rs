@@ -49,6 +49,7 @@ pub struct Issued {
     pub leaf: Vec<u8>,
     pub serial: Serial,
     pub validity: Validity,
+    /// The trust bundle that signed the certificate. It may have been replaced since.
     pub bundle: Arc<Bundle>,
 }
 

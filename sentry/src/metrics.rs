@@ -29,7 +29,7 @@ pub use renewal::RenewalMetrics;
 use server::ServerMetrics;
 
 /// Upper bounds of the latency histogram, in seconds. A signature takes less than a millisecond, a token review some
-/// milliseconds, and a delayed call up to 2.9 s.
+/// milliseconds, and a call that waits or retries ends at its deadline of 2.9 s (`CALL_TIMEOUT`).
 const LATENCY_BOUNDS: [f64; 10] = [0.001, 0.0025, 0.005, 0.01, 0.025, 0.1, 0.5, 1.0, 2.5, 5.0];
 
 /// Values of the label `reason` of `dapr_sentry_bundle_problem`.
@@ -56,6 +56,7 @@ pub struct Outcome {
 /// Handles to all metrics of sentry. Clones update the same metrics.
 #[derive(Debug, Clone)]
 pub struct Metrics {
+    /// Certificate requests that reached the handler. `success` and `failure` count how they were answered.
     pub received: Counter,
     pub success: Counter,
     pub failure: Family<Reason, Counter>,
@@ -63,6 +64,7 @@ pub struct Metrics {
     pub serving_failed: Family<Reason, Counter>,
     /// Changes of the trust bundle that this replica has written or adopted.
     pub changed: Counter,
+    /// When the issuer expires, in Unix seconds, or an earlier deadline; see `show_earliest_end`.
     pub issuer_expiry: Gauge,
     pub outcomes: Family<Outcome, Counter>,
     pub latency: Family<Outcome, Histogram>,
@@ -78,7 +80,7 @@ pub struct Metrics {
     pub old_anchor_pods: Gauge,
     /// When the sidecars that depend on an old root lose their connections, in Unix seconds; 0 if there are none.
     pub old_root_end: Gauge,
-    /// 1 while sentry moves from an external authority's root to its own.
+    /// 1 during a CA migration from an external authority's root to a root that sentry creates.
     pub leaving: Gauge,
     /// 1 if the root should be replaced but cannot be, for this reason.
     pub rotation_blocked: Family<Reason, Gauge>,

@@ -1,6 +1,6 @@
 //! Creates sentry's own certificate authorities: the first one, and the new one of a root rotation. For a rotation it
-//! also creates the *bridge*: a copy of the new root, cross-signed by the old issuer, through which pods that trust
-//! only the old root accept new certificates.
+//! also creates the *bridge*: a cross-signed certificate for the new root, signed by the old issuer, through which pods
+//! that trust only the old root accept new certificates.
 
 use identity::SpiffeId;
 use rcgen::CertifiedIssuer;

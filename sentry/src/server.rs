@@ -7,8 +7,9 @@
 //! | size of one request | `MESSAGE_LIMIT` | `ResourceExhausted` |
 //! | time from a request's first byte to the answer | `CALL_TIMEOUT` | `Unavailable` |
 //!
-//! If nothing can be evicted to make room, the newcomer is refused instead. `grpc_server` handles the connections. This
-//! module accounts for the memory of requests, using the length prefix of each gRPC message.
+//! The busiest address is the client IP address that uses the most. If nothing can be evicted to make room, the new
+//! connection or request is refused instead. `grpc_server` handles the connections. This module accounts for the memory
+//! of requests, using the length prefix of each gRPC message.
 
 use std::net::IpAddr;
 use std::sync::Arc;

@@ -19,6 +19,7 @@ use tokio::time::Instant;
 /// events gets such a confirmation once a minute.
 const CURRENT_FOR: Duration = Duration::from_secs(150);
 
+/// Namespace and name of an object.
 type Name = (Box<str>, Box<str>);
 
 #[derive(Debug)]

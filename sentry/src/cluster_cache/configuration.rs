@@ -31,6 +31,7 @@ struct AccessControl {
 }
 
 impl ConfigurationObject {
+    /// Whether the feature `WorkflowHistorySigning` is enabled.
     pub(super) fn signs_histories(&self) -> bool {
         let mut features = self.spec.iter().flat_map(|spec| &spec.features).flatten();
         features.any(|feature| feature.enabled && &*feature.name == "WorkflowHistorySigning")

@@ -1,5 +1,5 @@
 //! Decides when sentry asks an external authority (OpenBao, Vault or cert-manager) for an issuer certificate, and how
-//! the new issuer is stored. A *move* is a root rotation to or from an external root.
+//! the new issuer is stored. A *move* is a CA migration: a root rotation to or from an external root.
 //!
 //! | what is stored | what the new issuer does |
 //! |---|---|
@@ -110,8 +110,8 @@ pub fn valid_since(snapshot: &Snapshot, skew: i64, now: i64) -> i64 {
 pub enum Adoption {
     /// Store this snapshot, in which the new issuer signs.
     Replace(Box<Snapshot>),
-    /// Store this snapshot, which reverses the rotation in progress. The new issuer is below the old root, and signs at
-    /// once.
+    /// Store this snapshot, which rolls back the rotation in progress. The new issuer is below the old root, and signs
+    /// at once.
     Return(Box<Snapshot>),
     /// Store this snapshot, in which the new issuer replaces the next issuer of a waiting move. It does not sign yet.
     Announced(Box<Snapshot>),

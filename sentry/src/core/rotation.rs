@@ -7,10 +7,10 @@
 //! or the user gives the command `retire`. A rotation that the user began also ends once the old issuer's leaves have
 //! expired and all pods trust the new root.
 //!
-//! A *bridge* is a copy of the new root, cross-signed by the old issuer, through which pods that trust only the old
-//! root accept the new issuer. Without one, Announce also waits until all pods trust the new root, unless the user
-//! allows an outage or the old CA is about to expire. A *move* is a rotation to or from an external authority's root,
-//! and counts as begun by the user; see also [`moves`].
+//! A *bridge* is a cross-signed certificate for the new root, signed by the old issuer, through which pods that trust
+//! only the old root accept the new issuer. Without one, Announce also waits until all pods trust the new root, unless
+//! the user allows an outage or the old CA is about to expire. A *move* is a CA migration, that is a rotation to or
+//! from an external authority's root, and counts as begun by the user; see also [`moves`].
 //!
 //! The arrows of this diagram are named after the [`Change`] that a step reports:
 //!
@@ -104,8 +104,9 @@ fn plan_start(view: View<'_>) -> Plan {
         Some("cancel") => (refuse(view, "no rotation is in progress"), None),
         Some("retire") => (retire_former_roots(view), None),
         Some(_) => (refuse(view, "allowed are start, cancel and retire"), None),
-        // The issuer is from an external authority. Even if this replica names none, it waits for `settle` before it
-        // moves to its own root: during a rollout, a replica with newer settings may have obtained that issuer.
+        // The issuer is from an external authority. Even if this replica has no authority configured, it waits for
+        // `settle` before it migrates to a self-signed root: during a rollout, a replica with newer settings may have
+        // obtained that issuer.
         None if renewal
             .is_some_and(|it| view.settings.is_external || view.now < it.obtained + view.settings.settle) =>
         {
@@ -292,10 +293,11 @@ pub fn phase(snapshot: &Snapshot) -> Option<Phase> {
 /// The last second at which pods that trust only the old root accept new certificates, for the annotation by which the
 /// operator evicts them.
 ///
-/// `None` without a rotation, and for one that was reversed. Also `None` in the phase Announce, unless that phase waits
-/// for pods to restart: the new root may not have reached every injector yet, and may still be withdrawn.
+/// `None` without a rotation, and for one that was rolled back to the old root. Also `None` in the phase Announce,
+/// unless that phase waits for pods to restart: the new root may not have reached every injector yet, and may still be
+/// withdrawn.
 pub fn old_root_end(snapshot: &Snapshot) -> Option<i64> {
-    // If a rotation was reversed, every pod has the root that stays, so none needs to restart.
+    // If a rotation was rolled back, every pod has the root that stays, so none needs to restart.
     let state = State::of(snapshot).filter(|state| state.course != Some(Course::Return))?;
     (state.phase == Phase::Sign || state.waits_since.is_some()).then(|| state.latest_end())
 }

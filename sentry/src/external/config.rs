@@ -35,6 +35,7 @@ pub struct ExternalConfig {
     pub provider: Provider,
     pub policy: Policy,
     pub lifetime: Duration,
+    /// `lifetime` as the user wrote it. The authority gets this text, because its policy may compare the spelling.
     pub lifetime_text: String,
 }
 
@@ -63,6 +64,7 @@ pub struct OpenBaoConfig {
     pub role: String,
     pub token_file: PathBuf,
     pub pki_mount: String,
+    /// The path length constraint that sentry requests for its issuer.
     pub path_length: u8,
     pub permitted_dns_domains: Option<String>,
 }

@@ -1,7 +1,7 @@
 //! Reports the result of a request to the external authority, as a Kubernetes Event and a log line.
 //!
-//! A *move* is a root rotation to the authority's root. A *bridge* is a copy of that root, cross-signed by the old
-//! issuer, through which pods that trust only the old root accept the new issuer.
+//! A *move* is a CA migration: a root rotation to the authority's root. A *bridge* is a cross-signed certificate for
+//! that root, signed by the old issuer, through which pods that trust only the old root accept the new issuer.
 
 use runtime::events::Severity;
 
@@ -26,7 +26,7 @@ pub enum Stored {
     },
     /// The next issuer of a waiting move was renewed. It does not sign yet.
     AnnouncedIssuer,
-    /// A move was reversed, and an issuer below the former root signs again.
+    /// A move was rolled back, and an issuer below the former root signs again.
     Return,
 }
 

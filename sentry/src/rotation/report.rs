@@ -32,7 +32,7 @@ pub(super) fn warn_of_users_ca(view: View<'_>) -> bool {
 
 impl Reporter<'_> {
     /// Emits a warning if the user must act: the CA expires soon but cannot be rotated, pods are about to lose their
-    /// connections, or sentry is leaving an external root. Returns whether it did.
+    /// connections, or sentry is migrating from an external root to its own. Returns whether it did.
     pub(super) fn warn(&self, plan: &Plan, view: View<'_>) -> bool {
         let note = if let Some(blocked) = plan.blocked {
             let why = match blocked {

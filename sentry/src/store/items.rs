@@ -3,14 +3,18 @@
 
 use crate::core::bundle::snapshot::Snapshot;
 
-/// This and the next four names hold the state of root rotations. Upstream's sentry ignores them.
+/// The state of the root rotation in progress. Upstream's sentry ignores this item and the six that follow.
 pub(super) const ROTATION_STATE: &str = "root-rotation.json";
+/// The chain of a rotation's new issuer, until it begins to sign. `NEXT_KEY` has its private key.
 pub(super) const NEXT_CHAIN: &str = "next-issuer.crt";
 pub(super) const NEXT_KEY: &str = "next-issuer.key";
+/// The old roots of finished rotations that are still trust anchors.
 pub(super) const FORMER_ROOTS: &str = "former-roots.json";
+/// The old roots that sentry has removed from the trust anchors.
 pub(super) const REMOVED_ROOTS: &str = "removed-roots.json";
-/// This and the next name hold the state of requests to an external authority. Upstream's sentry ignores them too.
+/// Which issuers came from an external authority, and how the last request to it went.
 pub(super) const EXTERNAL: &str = "external-issuer.json";
+/// The private key of the pending request to the external authority.
 pub(super) const REQUESTED_KEY: &str = "requested-issuer.key";
 
 /// The configurable file names or Secret keys of the five parts of the trust bundle.

@@ -19,8 +19,8 @@ pub enum Cause {
     Denied,
     /// The authority's answer is not a usable issuer below one of the roots that the user has pinned.
     WrongChain,
-    /// The issuer has a new root that the old issuer cannot cross-sign, so sidecars that trust only the old root would
-    /// refuse its certificates.
+    /// The new issuer is below a new root that the old issuer cannot cross-sign, so sidecars that trust only the old
+    /// root would refuse its certificates.
     Unbridgeable,
     /// The switch to the new root has to wait until another root rotation has ended.
     RotationInProgress,
@@ -76,6 +76,7 @@ impl Failure {
         Self::new(Cause::WrongChain, format!("the authority's answer cannot be used: {why}"))
     }
 
+    /// The failure for a CA migration that would cause an outage of running sidecars, with advice on how to force it.
     pub fn unbridgeable(why: impl std::fmt::Display) -> Self {
         let advice = "To move anyway, set dapr_sentry.externalIssuer.allowOutage, and then restart all applications";
         Self::new(

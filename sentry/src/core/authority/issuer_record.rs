@@ -24,8 +24,8 @@ pub struct IssuerRecord {
     /// No replica starts an attempt before this time, because one is asking already, or because the signed issuer is
     /// not yet valid by every clock.
     pub claimed_until: i64,
-    /// When a signed issuer becomes usable whose NotBefore was still too recent for peers with slow clocks. Until then,
-    /// the renewal does not count as overdue.
+    /// When the newly signed issuer becomes usable, if its NotBefore was too recent for peers whose clocks are behind;
+    /// otherwise 0. Until then, the renewal does not count as overdue.
     usable_at: i64,
     /// When the backoff after a failure ends.
     pub retry_at: i64,

@@ -9,7 +9,7 @@ use crate::core::bundle::{StoredX509, X509Bundle};
 use crate::core::issuance::validity::MIN_REMAINING_SECS;
 use crate::core::keys::PrivateKey;
 
-/// Max number of certificates in an answer that are considered. Any further ones are ignored.
+/// Max number of certificates, of any kind, that are read from an authority's answer. Further ones are ignored.
 const MAX_ROOTS: usize = 16;
 
 /// The roots of `--external-trust-anchors`. Sentry accepts an external issuer only if it chains to one of them.

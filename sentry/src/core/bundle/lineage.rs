@@ -1,8 +1,8 @@
 //! Splits a stored issuer chain into its two parts.
 //!
-//! The *own* part leads from the issuer to the issuer's root. During a root rotation, the *bridge* follows it: a copy
-//! of that root, cross-signed by the old issuer, and then the old issuer's chain, which leads to the old root. Unlike a
-//! bundle, a lineage can still be read after its certificates have expired.
+//! The *own* part leads from the issuer to the issuer's root. During a root rotation, the *bridge* follows it: a
+//! cross-signed certificate for that root, signed by the old issuer, and then the old issuer's chain, which leads to
+//! the old root. Unlike a bundle, a lineage can still be read after its certificates have expired.
 
 use super::ca_certificate::CaCertificate;
 use super::certificate_id::CertificateId;
@@ -14,8 +14,8 @@ pub struct Lineage {
     /// The issuer and the intermediates above it. Never empty.
     own: Vec<CaCertificate>,
     bridge: Vec<CaCertificate>,
-    /// The trust anchors that sign the own part, the one that expires last first. Never empty. There are several if the
-    /// root was reissued with the same name and key.
+    /// The trust anchors that sign the last certificate of `own`, sorted by expiry, latest first. Never empty. There
+    /// are several if the root was reissued with the same name and key.
     roots: Vec<CaCertificate>,
 }
 
@@ -37,6 +37,7 @@ impl Lineage {
         CertificateId::of(&self.own[0].der)
     }
 
+    /// The issuer's root. If it was reissued, this is the version that expires last.
     pub fn root(&self) -> &CaCertificate {
         &self.roots[0]
     }

@@ -14,6 +14,7 @@ const SIDECAR: &str = "daprd";
 const GO_ESCAPES: [(char, &str); 5] =
     [('<', r"\u003c"), ('>', r"\u003e"), ('&', r"\u0026"), ('\u{2028}', r"\u2028"), ('\u{2029}', r"\u2029")];
 
+/// The container images that a caller's certificate lists.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub enum Images {
     /// The caller is not a pod, or has no containers.

@@ -1,8 +1,8 @@
 //! The inputs and outputs of the decision about a root rotation's next step.
 //!
 //! A rotation first publishes a new root beside the old one (phase Announce), and then signs with the new issuer (phase
-//! Sign). A rotation to or from the root of an external authority, such as OpenBao, is called a *move*. Points in time
-//! are Unix seconds.
+//! Sign). A rotation to or from the root of an external authority, such as OpenBao, is a CA migration, which the code
+//! calls a *move*. Points in time are Unix seconds.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,11 +1,11 @@
 //! Decides what happens to a root rotation if the user changes or removes the external authority before it has ended. A
-//! rotation to or from the root of an external authority is called a *move*.
+//! rotation to or from the root of an external authority is a CA migration, which the code calls a *move*.
 //!
 //! In the phase Announce, the old issuer still signs. If the configuration no longer asks for the new root of a move,
 //! that root is withdrawn once the settle time is over, which lets a rollout of the configuration finish first.
 //!
 //! In the phase Sign, the new issuer signs. If the old root is an external one that the configuration asks for again,
-//! and every pod is sure to trust it still, the rotation is reversed at once (a *return*). Otherwise, if the new
+//! and every pod is sure to trust it still, the rotation is rolled back at once (a *return*). Otherwise, if the new
 //! issuer's authority is no longer configured, the rotation *gives way*: it is cut short at a deadline, so that the
 //! next move can begin before the issuer expires.
 
@@ -69,8 +69,8 @@ pub(super) fn step_towards_next(view: View<'_>, state: &State) -> Step {
         State { gives_way_at, ..state.clone() }.put(&mut next);
         return Step::Write(Box::new(next), gives_way_at.map_or(Change::Resumed, Change::GivesWayAt));
     }
-    // If the next move is to another authority, the rotation ends only once that has returned an issuer, so that no pod
-    // is cut off for nothing.
+    // If the next move is to another authority, the rotation ends only once that has returned an issuer, so that pods
+    // do not lose their connections if that authority never answers.
     let ended = given_way(view.snapshot, view.now).filter(|_| !view.settings.is_external);
     ended.map_or(Step::Stay, |next| Step::Write(Box::new(next), Change::GaveWay))
 }
@@ -82,7 +82,7 @@ pub fn given_way(snapshot: &Snapshot, now: i64) -> Option<Snapshot> {
     Some(Snapshot { chain: snapshot.lineage()?.own_pem().into_bytes(), ..ended_keeping(snapshot, &state.retiring) })
 }
 
-/// Whether a rotation in the phase Sign can be reversed to `root`: that must be its old root, and every working pod
+/// Whether a rotation in the phase Sign can be rolled back to `root`: that must be its old root, and every working pod
 /// must still trust it. If the rotation's new root was a trust anchor before, as after an earlier return, some pods may
 /// trust only that one, so the answer is no.
 pub fn can_return_to(snapshot: &Snapshot, root: &CaCertificate) -> bool {
@@ -96,8 +96,8 @@ pub fn can_return_to(snapshot: &Snapshot, root: &CaCertificate) -> bool {
     retiring.any(|anchor| anchor.subject == root.subject && anchor.key == root.key)
 }
 
-/// Reverses a rotation: returns a snapshot in the phase Sign, with `root` as the new root and the root of `left` as the
-/// old one. `renewed` already has an issuer below `root`, and `left` is the issuer that it replaces.
+/// Rolls back a rotation: returns a snapshot in the phase Sign, with `root` as the new root and the root of `left` as
+/// the old one. `renewed` already has an issuer below `root`, and `left` is the issuer that it replaces.
 pub fn returned(renewed: &Snapshot, root: &CaCertificate, left: &Lineage, now: i64) -> Snapshot {
     let mut next = without_rotation(renewed);
     let state = State {

@@ -19,6 +19,7 @@ struct Removed {
     /// The root's [`CaCertificate::key_digest`]. A root is identified by its key, because a sidecar may have a
     /// different certificate of the same root.
     key: String,
+    /// Whether the command `retire` removed this root, or was given after its removal.
     is_retired: bool,
 }
 

@@ -1,8 +1,8 @@
 //! The stored state of a root rotation in progress. All times are Unix seconds.
 //!
 //! In the phase Announce the new root is published while the old issuer signs, and in the phase Sign the new issuer
-//! signs. A rotation to or from the root of an external authority is called a *move*. After a rollback, earlier
-//! releases ignore the fields that they do not know, and drop them with their next write.
+//! signs. A rotation to or from the root of an external authority is a CA migration, which the code calls a *move*.
+//! After a downgrade, earlier releases ignore the fields that they do not know, and drop them with their next write.
 
 use serde::{Deserialize, Serialize};
 
@@ -15,7 +15,7 @@ use crate::core::bundle::snapshot::{Snapshot, StoredRotation};
 pub struct State {
     pub phase: Phase,
     /// When the phase began. While `waits_since` is set, this holds the deadline of the wait instead. An earlier
-    /// release, which does not know that field, then also waits after a rollback, and cuts off no pod.
+    /// release, which does not know that field, then also waits after a downgrade, and causes no outage.
     pub since: i64,
     /// The new root.
     pub root: CertificateId,
@@ -55,7 +55,7 @@ pub struct State {
 pub enum Course {
     /// From an external root to one that sentry creates itself.
     Leaving,
-    /// Back to the old root of the previous rotation, which was reversed before it ended.
+    /// Back to the old root of the previous rotation, which was rolled back before it ended.
     Return,
 }
 

@@ -218,6 +218,7 @@ impl JwtBundle {
     }
 }
 
+/// Checks that `set` contains `key` as a signing key, and that it has the id `key_id` if one is given.
 fn find(set: &JwkSet, key: &PublicKey, key_id: Option<&str>) -> Result<(), JwksError> {
     let matches = |jwk: &Jwk| jwk.may_sign() && jwk.public_key().as_ref() == Some(key);
     let Some(key_id) = key_id else {
