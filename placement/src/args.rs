@@ -93,6 +93,7 @@ pub struct Args {
 pub struct Environment {
     pub identity: IdentityEnvironment,
     pub metadata_enabled: Option<String>,
+    /// `SENTRY_LOCAL_IDENTITY`: the app id that placement requests from sentry in place of its own.
     pub local_identity: Option<String>,
     /// Whether the effective user is root.
     pub is_root: bool,
@@ -187,8 +188,8 @@ impl Args {
         }
         let limits = Limits::with_disseminate(positive("disseminate-timeout", self.disseminate_timeout)?);
         let coalesce_window = positive("disseminate-coalesce-window", self.disseminate_coalesce_window)?;
-        // A replica that is cut off from the leader may keep its streams for `STREAMS_GONE_AFTER`, and the configured
-        // time counts only from then.
+        // A replica that is partitioned from the leader may keep its sidecars' streams open for `STREAMS_GONE_AFTER`,
+        // and `--disseminate-hold` counts only from then.
         let hold = positive("disseminate-hold", self.disseminate_hold)? + STREAMS_GONE_AFTER;
         let drain_limit = positive("disseminate-drain-limit", self.disseminate_drain_limit)?;
         let lease = self.max_lease_duration.to_std().filter(|lease| *lease >= DEFAULT_LEASE);
@@ -220,6 +221,7 @@ impl Args {
     }
 }
 
+/// Converts a flag's duration, and fails if it is negative. Zero is allowed.
 fn positive(flag: &'static str, value: GoDuration) -> Result<Duration, ConfigError> {
     value.to_std().ok_or(ConfigError::Negative { flag, value })
 }

@@ -1,5 +1,6 @@
 //! The placement service, which tells sidecars which hosts run which actor types. It runs the crate `actor_placement`
-//! on a Raft log and ports of its own. Start reading in that crate, which has the *hub* and the *readers* of streams.
+//! on a Raft log and ports of its own. Start reading in that crate. Its *hub* is the task that owns the placement
+//! state, and its *readers* are the tasks that read the sidecars' streams.
 //!
 //! | task | owns | receives from | sends to | ends when |
 //! |---|---|---|---|---|

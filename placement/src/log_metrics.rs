@@ -35,6 +35,7 @@ impl Log {
         log
     }
 
+    /// Records the duration of a finished append or snapshot.
     pub fn done(&self, work: Work, took: Duration) {
         match work {
             Work::Append => self.appends.observe(took.as_secs_f64()),

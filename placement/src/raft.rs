@@ -83,7 +83,7 @@ pub struct Replica {
 }
 
 impl Replica {
-    /// Opens the log and creates the member, which takes part in Raft once its tasks run. A damaged log is renamed and
+    /// Opens the log and creates the member, which takes part in Raft once its tasks run. A corrupt log is renamed and
     /// replaced by an empty one, except with `--force-new-cluster`. `done` is called with the duration of each append
     /// and each snapshot.
     pub async fn start(
@@ -115,10 +115,10 @@ impl Replica {
             ReplicaError::NotAMember { .. } => {}
         }
         if options.force_new_cluster {
-            // Keep the damaged log: without it, the new cluster would not know which cluster it replaces.
+            // Keep the corrupt log: without it, the new cluster would not know which cluster it replaces.
             return Err(error);
         }
-        // Starting without the damaged log is safe: to the other members it looks like a lost volume, and sidecars
+        // Starting without the corrupt log is safe: to the other members it looks like a lost volume, and sidecars
         // report again whatever only this log contained.
         let is_set_aside = |file: &Path| std::fs::rename(file, file.with_added_extension("damaged")).is_ok();
         let Some(damage) = faults.damage().filter(|_| file.as_deref().is_some_and(is_set_aside)) else {

@@ -144,6 +144,7 @@ impl Sidecars {
         Some(counter.clone())
     }
 
+    /// Whether a connected sidecar would look up the headless Service in DNS to reconnect.
     fn depend_on_dns(&self) -> bool {
         let has_any = |counter: &Counter| counter.load(Ordering::Relaxed) > 0;
         has_any(&self.headless) || (self.diversion.was_seen() && has_any(&self.early))

@@ -17,8 +17,8 @@ pub struct Consensus {
 }
 
 impl Consensus {
-    /// Also returns the sender behind `leadership`. The caller must publish each change of Raft's leadership through
-    /// it, converted by [`Consensus::describe`].
+    /// Wraps a Raft node and its log, and also returns the sender of the channel that `leadership` watches. The caller
+    /// must publish each change of Raft's leadership through it, converted by [`Consensus::describe`].
     pub fn new(node: Node, log: impl Log) -> (Self, watch::Sender<Leadership>) {
         let (changes, leadership) = watch::channel(Leadership::default());
         (Self { node, log: Arc::new(log), leadership }, changes)

@@ -287,8 +287,8 @@ impl Hub {
             }
             Input::Received { stream, message } => self.receive(stream, message),
             Input::Cut { stream, cut, ending } if self.local.notices_silence(stream) => self.cut(stream, cut, &ending),
-            // Other sidecars do not notice that they are cut off, so no time in the table would be long enough for them
-            // to stop their actors. They are treated as closed.
+            // A sidecar without a lease or pings does not notice a network partition, so it would not stop its actors
+            // however long its host stayed in the table. Its stream is treated as closed.
             Input::Closed { stream, ending } | Input::Cut { stream, ending, .. } => self.close(stream, &ending),
             Input::FollowerConnected { link, announce, to_follower } => {
                 if let Some((coordinator, local)) = self.leading() {

@@ -85,25 +85,35 @@ pub struct Metrics {
     /// Always equal to `leader`, because upstream exports that value under two names.
     pub raft_leader: Gauge,
     pub streams: Gauge,
+    /// Streams that wait for their first table.
     pub queued: Gauge,
+    /// Hosts that stay in the table although their stream was lost.
     pub held: Gauge,
     pub long_drains: LongDrains,
     pub rounds: Counter,
     pub phases: Family<OfPhase, Histogram>,
+    /// Phases of rounds that took longer than `STALL_SECONDS`.
     pub stalls: Family<OfPhase, Counter>,
     pub ended: Family<OfReason, Counter>,
     pub timeouts: Family<OfSidecarVersion, Counter>,
     pub refused: Refused,
+    /// Messages of sidecars that were ignored, because this release does not know their operation.
     pub unknown: UnknownMessages,
     pub table_bytes: Family<HostNamespace, Gauge>,
+    /// Namespaces in which a host cannot gain an actor type, because a host of that type has lost its stream.
     pub waiting_namespaces: Gauge,
     pub commit_seconds: Gauge<f64, AtomicU64>,
+    /// Followers that are connected to this leader. `link_age` is the age of each connection, in seconds.
     pub linked_replicas: Gauge,
     pub link_age: Family<OfReplica, Gauge<f64, AtomicU64>>,
+    /// Age of this replica's lease from the leader, in seconds.
     pub lease_age: Gauge<f64, AtomicU64>,
+    /// Sidecars whose lease this replica renews.
     pub leased: Gauge,
+    /// Streams that got no lease, because their host's leases kept expiring. The next gauge counts the open ones.
     pub withdrawn_leases: Counter,
     pub with_withdrawn_lease: Gauge,
+    /// Times that this process was suspended for over a second.
     pub pauses: Counter,
     pub leader_changes: Counter,
     pub replication_lag: Gauge<u64, AtomicU64>,
@@ -112,7 +122,9 @@ pub struct Metrics {
     pub quorum: Gauge,
     pub voters: Gauge,
     pub missing_voters: Gauge,
+    /// 1 if this replica is a Raft voter.
     pub votes: Gauge,
+    /// Times that a panic in a state machine ended all streams of a namespace.
     pub failed_namespaces: Counter,
     pub in_scheduler: InScheduler,
 }

@@ -68,11 +68,12 @@ impl Outbox {
         self.send_all([frame])
     }
 
-    /// Queues the frames so that a sidecar which has read the first one has the others too, even if this replica goes
-    /// silent at any byte. The others must be small.
+    /// Queues the frames so that a sidecar which has read the first one has the others too, even if this replica fails
+    /// or is partitioned in the middle of sending them. The others must be small.
     ///
-    /// They share one chunk with the last byte of the first. A chunk becomes one DATA frame of HTTP/2, which Go's
-    /// client passes on only when it is whole. Only a flow-control window that ends within these few bytes divides it.
+    /// The other frames share one chunk with the last byte of the first. A chunk becomes one DATA frame of HTTP/2,
+    /// which Go's client passes on only when it is whole. The chunk is split only if a flow-control window ends within
+    /// these few bytes.
     pub fn send_together(&self, mut frames: impl Iterator<Item = Bytes>) -> Result<(), NotQueued> {
         let mut first = frames.next().unwrap_or_default();
         let mut last = BytesMut::from(&first.split_off(first.len().saturating_sub(1))[..]);

@@ -119,7 +119,7 @@ pub enum LedgerRecord {
         changes: Vec<(Arc<str>, Option<Entry>)>,
         #[serde(default, skip_serializing_if = "Protocol::is_ring")]
         protocol: Protocol,
-        /// Whether rounds go on without a host that is still draining its calls.
+        /// Whether a host is still draining its actor calls, and rounds go on without waiting for it.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         has_long_drain: bool,
     },

@@ -5,9 +5,9 @@
 //! its actor types does not interrupt a round. The table is computed when the last LOCK acknowledgement arrives, and is
 //! normally sent to the sidecars only after Raft has committed it. Later changes wait for the next round.
 //!
-//! A new stream is *queued* until it is *admitted* to rounds. A *held* host has lost its stream, usually with its
-//! replica, and may still run actors by its last table. Meanwhile no host gains one of its actor types, so that none
-//! takes over its actors. Version numbers such as 1.16 are those of the sidecar, daprd.
+//! A new stream is *queued* until it is *admitted* to rounds. A *held* host has lost its stream, usually because its
+//! replica failed, and may still run actors by its last table. Meanwhile no host gains one of its actor types, so that
+//! none takes over its actors. Version numbers such as 1.16 are those of the sidecar, daprd.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -206,7 +206,8 @@ impl Dissemination {
         self.tables.current()
     }
 
-    /// When the table that Raft has not committed yet was proposed, even if the round has stopped waiting for it.
+    /// When the table that Raft is still committing was proposed; `None` if there is none. It counts even if the round
+    /// has stopped waiting for it.
     pub fn commit_since(&self) -> Option<Moment> {
         self.tables.proposing_since()
     }
@@ -304,8 +305,9 @@ impl Dissemination {
         }
     }
 
-    /// Records that a stream acknowledged `phase`. Acknowledgements of other phases and rounds are ignored, except that
-    /// one of the current table ends a long drain at any time.
+    /// Records that a stream acknowledged `phase`. Acknowledgements of other phases and rounds are ignored, with one
+    /// exception: a host that has missed a timeout stops counting as draining as soon as it acknowledges the current
+    /// table.
     fn acknowledge(&mut self, now: Moment, id: StreamId, phase: Phase, version: Option<u64>) {
         let Some(stream) = self.streams.get_mut(&id) else { return };
         if version.is_some() && version == stream.pushed_version {

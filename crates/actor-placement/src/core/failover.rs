@@ -1,6 +1,6 @@
 //! The leader's handling of failovers: streams that survive a change of leaders, and hosts that lose their replica.
 //! Such a host is *held*: it stays in the table for a while, because it may still run actors. The submodules have a
-//! replica's record of its streams, and the leases that bound how long a cut-off replica or sidecar may act.
+//! replica's record of its streams, and the leases that bound how long a partitioned replica or sidecar may act.
 //!
 //! Each replica announces to a new leader which orders (LOCK, UPDATE, UNLOCK) its streams got last. An unlocked stream
 //! with the current table continues undisturbed, unless a round is running. Any other stream with a table is *stale*:
@@ -36,8 +36,8 @@ impl Dissemination {
     ///
     /// A sidecar may have opened several streams while some replicas were unreachable. News of an older stream neither
     /// releases a host that is held for a newer one, nor replaces the newer stream. A new leader does not know for
-    /// which stream a host is held. So there, an ended stream releases its host only after [`ANNOUNCE_TIMEOUT`], in
-    /// which other replicas can announce newer streams.
+    /// which stream a host is held. So on a new leader, an ended stream releases its host only after
+    /// [`ANNOUNCE_TIMEOUT`], in which other replicas can announce newer streams.
     pub(super) fn resume(&mut self, now: Moment, streams: Vec<StreamState>, out: &mut Vec<Command>) {
         for state in streams {
             let name = state.host.name.clone();

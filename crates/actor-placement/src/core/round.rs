@@ -36,6 +36,7 @@ const MAX_EXCUSES: u32 = 2;
 /// If more streams than this, and more than one in [`LATE_SHARE`] of the round, time out together, the cause is assumed
 /// to be this process or its network, not the sidecars.
 const LATE_BY_CHANCE: usize = 10;
+/// The divisor of the share of a round's streams that may time out together by chance: 20 means 5 %.
 const LATE_SHARE: usize = 20;
 
 /// State of the running round. Between rounds it has its [`Default`] value.
@@ -61,8 +62,8 @@ pub(super) struct Round {
     /// Whether a 1.16 sidecar already uses this round's table. It got its UNLOCK before the others, because it would
     /// have unlocked itself soon.
     pub has_unlocked_early: bool,
-    /// Whether a stream of the round was lost, usually with its replica, while Raft was committing the table. Its host
-    /// may use either this round's table or the previous one, so the round is abandoned after the commit.
+    /// Whether a stream of the round was lost, usually because its replica failed, while Raft was committing the table.
+    /// Its host may use either this round's table or the previous one, so the round is abandoned after the commit.
     pub doubtful: bool,
     /// Durations of LOCK, commit, UPDATE and UNLOCK.
     took: [Duration; 4],

@@ -89,7 +89,7 @@ pub struct Settings {
     /// its stream is ended and other hosts get its actors. With zero, its stream is ended at that timeout.
     pub drain_limit: Duration,
     /// Whether this replica gives sidecars a [lease](super::Renewals), so that they stop their actors by themselves
-    /// when it goes silent.
+    /// when it fails or becomes unreachable.
     pub leases: bool,
     /// Minimum time for which a host with a lease is held. It applies to leases from any replica, so also if `leases`
     /// is off on this one.
@@ -100,8 +100,9 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// The value of `leased_hold` if no sidecar's lease is longer than `lease`. After it, daprd lets running calls go
-    /// on for four fifths of that time.
+    /// The value of `leased_hold` if no sidecar's lease is longer than `lease`. It is the sum of the time for which a
+    /// partitioned replica may still renew the lease, the lease itself, and the four fifths of it for which daprd then
+    /// lets running calls go on.
     pub fn hold_after(lease: Duration) -> Duration {
         STREAMS_GONE_AFTER + lease + lease * 4 / 5
     }
@@ -111,8 +112,9 @@ impl Settings {
         if is_leased { time.max(self.leased_hold) } else { time }
     }
 
-    /// How long to hold a silent host. On the scheduler's protocol its pings serve as a lease: it notices the silence
-    /// sooner, and then lets its calls go on for just as long.
+    /// How long to hold a host whose connection has gone silent: `time`, or at least `leased_hold` on the scheduler's
+    /// protocol, unless `leases` is off or `time` is zero. There the sidecar's pings act as a lease: it notices the
+    /// silence sooner than a leased sidecar, but then lets its calls go on for just as long.
     pub(super) fn silent_hold(&self, protocol: Protocol, time: Duration) -> Duration {
         self.hold_of(self.leases && protocol == Protocol::Rendezvous && !time.is_zero(), time)
     }

@@ -145,7 +145,7 @@ impl PlacementService {
         };
         match tokio::time::timeout(LEADER_WAIT_TIMEOUT, is_ready).await {
             Ok(true) => Ok(()),
-            // A channel is closed or the time is over: there is no known leader.
+            // A channel is closed or the wait has timed out: there is no known leader.
             Ok(false) | Err(_) => Err(Ending::NotLeader { node: self.options.node.clone() }),
         }
     }

@@ -329,9 +329,9 @@ impl Coordinator {
 
     /// If a namespace's deadline is due, first drops the links of followers that have been silent.
     ///
-    /// A follower that is cut off may not have received the order that is timing out, and would not receive the command
-    /// to end the stream either. So it is treated as lost, which keeps its hosts in the table. Deadlines that passed
-    /// while this process was suspended drop no links.
+    /// A follower that is partitioned from the leader may not have received the order that is timing out, and would not
+    /// receive the command to end the stream either. So it is treated as lost, which keeps its hosts in the table.
+    /// Deadlines that passed while this process was suspended drop no links.
     pub fn drop_quiet_followers(&mut self, local: &mut LocalStreams, now: Moment) {
         if self.next_deadline().is_some_and(|at| at <= now && now <= at + SUSPENDED_AFTER) {
             for replica in self.followers.quiet(now) {

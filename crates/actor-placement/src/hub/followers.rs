@@ -83,7 +83,7 @@ impl Followers {
         self.find(|link| link.to_follower.is_none() || now - link.last_message > SILENCE_TIMEOUT)
     }
 
-    /// The followers that have been silent for longer than [`QUIET`], and so may be cut off.
+    /// The followers that have been silent for longer than [`QUIET`], and so may have failed or be partitioned.
     pub fn quiet(&self, now: Moment) -> Vec<u64> {
         self.find(|link| now - link.last_message > QUIET)
     }

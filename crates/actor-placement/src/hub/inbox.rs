@@ -85,7 +85,8 @@ impl Inbox {
 }
 
 impl HubHandle {
-    /// Makes the hub refuse new streams and start no more rounds. Call it before transferring Raft leadership.
+    /// Waits briefly until hosts that have left are removed from the tables, and then makes the hub refuse new streams
+    /// and start no more rounds. Call it before transferring Raft leadership.
     pub async fn leave(&self) {
         let (done, is_done) = oneshot::channel();
         self.send(Input::Enter(Stage::Committing { _done: done })).await;

@@ -97,6 +97,7 @@ impl LocalStreams {
         self.renewals.count()
     }
 
+    /// Number of open streams that got no lease, because the previous leases of their hosts kept expiring.
     pub fn count_withdrawn(&self) -> usize {
         self.renewals.count_withdrawn()
     }
@@ -105,8 +106,8 @@ impl LocalStreams {
         self.outboxes.contains_key(&stream)
     }
 
-    /// Whether the sidecar of this stream stops its actors by itself when the replica goes silent, because it has a
-    /// lease or sends pings.
+    /// Whether the sidecar of this stream stops its actors by itself when the replica becomes unreachable, because it
+    /// has a lease or sends pings.
     pub fn notices_silence(&self, stream: StreamId) -> bool {
         let sends_pings = |outbox: &Outbox| outbox.protocol() == Protocol::Rendezvous;
         self.renewals.contains(stream) || self.outboxes.get(&stream).is_some_and(sends_pings)

@@ -39,7 +39,8 @@ pub(super) struct Totals {
     pub queued: usize,
     /// *Held* hosts, which stay in a table although their stream was lost.
     pub held: usize,
-    /// Namespaces in which new hosts get no actors until the held hosts have reconnected or expired.
+    /// Namespaces in which a host cannot gain an actor type until the held hosts of that type have reconnected or
+    /// expired.
     pub waiting: usize,
     /// How long the oldest proposed table has been waiting for Raft.
     pub commit: Duration,
@@ -197,6 +198,8 @@ impl Namespaces {
         summaries.collect()
     }
 
+    /// Answers the operator: the sidecars that have had no stream for at least `least_seconds`, those among `known`
+    /// that have reconnected, and the namespaces that have streams.
     pub fn absences(&self, now: Moment, ListAbsences { least_seconds, mut known }: ListAbsences) -> AbsenceList {
         let mut absences = Vec::new();
         for (namespace, state) in &self.all {

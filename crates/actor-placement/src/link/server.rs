@@ -93,7 +93,7 @@ impl Reader {
     async fn read(mut self, link: Link) {
         let Link { mut to_leader, to_follower } = link;
         let refuse = |to_follower: mpsc::Sender<_>, status| drop(to_follower.try_send(Err(status)));
-        // If the time is over or the channel is closed, this replica does not lead.
+        // If the wait times out or the channel is closed, this replica does not lead.
         drop(timeout(LEADER_WAIT_TIMEOUT, self.leadership.wait_for(Leadership::is_leading)).await);
         if !self.leadership.borrow().is_leading() {
             return refuse(to_follower, Status::failed_precondition("this replica does not lead"));

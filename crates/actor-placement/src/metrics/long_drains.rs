@@ -1,4 +1,5 @@
-//! The metrics that say, by app, which hosts let their actor calls run on for longer than a new table waits for them.
+//! Metrics of *long drains*, by app: a host has missed the timeout for acknowledging a new table, because it is still
+//! finishing actor calls, and keeps its actors meanwhile.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -15,7 +15,8 @@ use super::{PREFIX, framed};
 use crate::core::{Order, Table};
 use crate::status::Ending;
 
-/// An operation number that does not exist. A message that is converted with it is ignored.
+/// An operation number that does not exist. A message that this release does not understand is given this operation, so
+/// that the reader ignores it.
 const UNKNOWN: i32 = -1;
 
 /// An encoded `PlacementTable` for each actor type. Equal tables have equal bytes.

@@ -1,5 +1,5 @@
-//! The leases of sidecars: repeated LOCKs make a sidecar stop its actors by itself when its replica goes silent
-//! (docs/compatibility/placement.md#a-repeated-lock-is-a-lease).
+//! The leases of sidecars: repeated LOCKs make a sidecar stop its actors by itself when its replica fails or is
+//! partitioned from it (docs/compatibility/placement.md#a-repeated-lock-is-a-lease).
 //!
 //! The leader sends each new table by the orders LOCK, UPDATE and UNLOCK. In daprd 1.18 a LOCK blocks nothing, and
 //! restarts a timer at whose end the sidecar stops its actors. An UPDATE stops that timer. So the replica that has the
@@ -29,8 +29,8 @@ const UNANSWERED: Duration = Duration::from_secs(4);
 /// Number of periodic renewals that a stream must survive to prove that its sidecar's timer is longer than [`RENEWAL`].
 /// If the sidecar closes the stream earlier, its lease is assumed to have expired.
 const PROVEN_AFTER: u8 = 2;
-/// Number of assumed expiries in a row after which a host gets no lease. Fewer may be restarts of its sidecar, which
-/// would then run unprotected.
+/// Number of assumed expiries in a row after which a host gets no lease. Fewer could just be restarts of its sidecar,
+/// which should not lose the protection of a lease for that.
 const WITHDRAWN_AFTER: u8 = 3;
 /// How long this replica remembers the expiries of a host after the last one. The sidecar may try other replicas before
 /// it returns to this one.
@@ -88,7 +88,7 @@ pub struct Renewals<F> {
     /// Hosts whose lease has recently expired, each with the number of its expiries in a row, and until when that is
     /// remembered.
     expired: Times<(HostKey, u8)>,
-    /// Open streams that were refused a lease.
+    /// Open streams that got no lease because of [`Grant::Withdrawn`].
     withdrawn: BTreeSet<StreamId>,
 }
 

@@ -29,6 +29,7 @@ pub(in crate::core) struct AdaptiveDelay {
 }
 
 impl AdaptiveDelay {
+    /// Records a change of the hosts. After a quiet period, this resets the delay to zero.
     pub fn changed(&mut self, now: Moment) {
         if self.last_change.is_none_or(|last| now - last >= QUIET) {
             self.step = 0;
@@ -36,6 +37,7 @@ impl AdaptiveDelay {
         self.last_change = Some(now);
     }
 
+    /// Records that a round has started, so that the next one of this burst is delayed longer.
     pub fn started(&mut self) {
         self.step = (self.step + 1).min(STEPS.len() - 1);
     }

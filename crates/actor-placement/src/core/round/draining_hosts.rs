@@ -23,9 +23,9 @@ pub(super) struct Drain {
 #[derive(Clone, Debug, Default)]
 pub(in crate::core) struct DrainingHosts {
     of_host: BTreeMap<Arc<str>, Drain>,
-    /// When the limit of each drain ends.
+    /// When each host reaches the drain limit, at which its stream is ended.
     deadlines: Times<Arc<str>>,
-    /// Whether a drain has ended since the hosts that are left locked were last examined.
+    /// Whether a drain has ended since the last `take_ended`. Hosts that stayed locked for it may then be unlocked.
     has_one_ended: bool,
 }
 
@@ -84,7 +84,7 @@ impl DrainingHosts {
         self.deadlines.first()
     }
 
-    /// Extends all limits by the time for which the process was suspended.
+    /// Extends all deadlines by the time for which the process was suspended.
     pub fn prolong(&mut self, gap: Duration) {
         self.deadlines.prolong(gap);
     }

@@ -13,7 +13,7 @@
 //! [`Settings::drain_limit`](crate::core::Settings::drain_limit) its stream is ended. Version numbers such as 1.17 are
 //! those of the sidecar, daprd.
 //!
-//! The new table is not taken back meanwhile. If it were, the other hosts would start new long calls by the old one,
+//! The new table is not rolled back meanwhile. If it were, the other hosts would start new long calls by the old one,
 //! and one of them could be late in every further attempt.
 
 use std::collections::BTreeMap;
@@ -32,9 +32,9 @@ use crate::core::table::Table;
 /// The actor types of which draining hosts may still run calls, indexed so that many hosts can be checked against them.
 pub(in crate::core) struct Running<'a> {
     machine: &'a Dissemination,
-    /// For each type, the tables by which its calls began, by version. A host that has the type in all of them gains
-    /// none of these actors. `None` if any host may gain some: the table is unknown, or the draining host has lost the
-    /// type.
+    /// For each actor type, the tables that were in use when the draining calls began, keyed by table version. A host
+    /// that has the type in all of them gains none of these actors. `None` if any host may gain some: the table is
+    /// unknown, or the draining host has lost the type.
     tables: BTreeMap<Arc<str>, Option<BTreeMap<u64, Arc<Table>>>>,
 }
 
@@ -102,7 +102,8 @@ impl Dissemination {
         let Some(drain) = self.drain_of(id).filter(|_| !self.settings.drain_limit.is_zero()) else { return false };
         let host = self.streams[&id].host.name.clone();
         out.push(Command::LongDrain { host: host.clone(), app_id: drain.entry.id.clone() });
-        // The host may be silent rather than draining, so a short limit must not move its actors before a hold would.
+        // The host may be unreachable rather than draining, so a short drain limit must not move its actors earlier
+        // than the loss of its stream would.
         let stream = &self.streams[&id];
         let hold = self.settings.hold_of(stream.host.leased, self.settings.limits.after(Cut::Silent));
         let limit = self.settings.drain_limit.max(if stream.notices_silence() { hold } else { Duration::ZERO });

@@ -359,7 +359,8 @@ impl Dissemination {
         true
     }
 
-    /// Tells the next leader that every host uses the current table, if that is so.
+    /// Proposes the Raft record from which the next leader learns that every host uses the current table, if that is
+    /// so.
     fn record_settled(&self, out: &mut Vec<Command>) {
         // `Settled` for an interim table would be ignored, and on a slow disk it would delay the commit of the next
         // table.

@@ -58,6 +58,7 @@ impl Absences {
         self.forgotten_at.insert(sidecar, now + REMEMBERED);
     }
 
+    /// Removes the absence of this stream's sidecar, because it has reconnected.
     pub fn end(&mut self, stream: &Stream) {
         let sidecar = (stream.host.id.clone(), stream.host.name.clone());
         self.forgotten_at.remove(&sidecar);

@@ -44,8 +44,8 @@ impl Dissemination {
                 true
             }
             _ => {
-                // The scheduler tells sidecars from the ledger which protocol to use. Streams without actor types have
-                // not created a ledger, so force a round that does.
+                // The scheduler reads the ledger to tell sidecars which protocol to use. Streams without actor types
+                // have not created a ledger, so force a round that does.
                 if self.tables.current().hosts.is_empty() {
                     self.pacing.force();
                 }

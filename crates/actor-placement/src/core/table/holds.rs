@@ -1,6 +1,6 @@
-//! *Held* hosts: they have lost their stream, usually with its replica, but stay in the table for a while, because they
-//! may still run actors. Their actor types are *frozen* meanwhile: no host gains one, because it would get some of
-//! these actors. Each type has a hash ring of its own, so other types can change.
+//! *Held* hosts: they have lost their stream, usually because its replica failed, but stay in the table for a while,
+//! because they may still run actors. Their actor types are *frozen* meanwhile: no host gains one, because it would get
+//! some of these actors. Each type has a hash ring of its own, so other types can change.
 //!
 //! After the loss of a replica or leader there may be thousands of them. Their total size, their types and the earliest
 //! end of a hold are needed for many messages, so these are maintained on each change instead of being recomputed.
@@ -81,6 +81,7 @@ impl Holds {
         }
     }
 
+    /// Whether a held host has this actor type, so that no other host may gain it.
     pub fn freezes(&self, actor_type: &Arc<str>) -> bool {
         self.frozen.contains_key(actor_type)
     }

@@ -78,6 +78,7 @@ impl Dissemination {
         self.recheck(now, &name);
     }
 
+    /// Handles a sidecar's report of its actor types. Ends the stream if they exceed a size limit.
     pub(in crate::core) fn report(
         &mut self,
         now: Moment,
@@ -149,9 +150,9 @@ impl Dissemination {
         streams.find_map(|s| s.host.entry()).or_else(|| self.holds.get(name).map(|h| h.entry.clone()))
     }
 
-    /// Whether hosts may join the table or gain actor types now, apart from frozen ones. They may not while UNLOCKs are
-    /// deferred until a daprd 1.16 has drained its calls, because the waits of successive rounds would then add up for
-    /// a 1.16 sidecar.
+    /// Whether hosts may join the table or gain actor types now, apart from the types of held hosts. They may not while
+    /// UNLOCKs are deferred until a daprd 1.16 has drained its calls, because the waits of successive rounds would then
+    /// add up for a 1.16 sidecar.
     pub(in crate::core) fn may_grow(&self) -> bool {
         self.unlocks.deferred().next().is_none()
     }
@@ -162,8 +163,8 @@ impl Dissemination {
             && self.desired(name, true).is_some_and(|wanted| self.holds.forbids(&wanted, self.tables.host(name)))
     }
 
-    /// Whether a round would now give this growing host anything that it waits for. Of the hosts that wait for a frozen
-    /// actor type, only those that are admitted get their other types meanwhile.
+    /// Whether a round would now give this host any of the actor types that it has reported but not got yet. If one of
+    /// them is frozen, because a held host has it, the host gets the others meanwhile only if its stream is admitted.
     pub(in crate::core) fn can_grow(&self, name: &Arc<str>) -> bool {
         let gains_others = || {
             let wanted = self.desired(name, false);
