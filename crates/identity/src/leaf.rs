@@ -47,7 +47,7 @@ pub enum LeafError {
 /// Type of a leaf's public key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LeafKey {
-    /// Ed25519, used by daprd 1.18.
+    /// Ed25519, used by daprd from 1.18 on, and by sentry, placement and the scheduler.
     Ed25519,
     /// ECDSA on P-256, used by daprd 1.16 and 1.17.
     EcdsaP256,

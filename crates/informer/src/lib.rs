@@ -3,7 +3,7 @@
 //!
 //! An [`Informer`] requests lists and watches of a [`Collection`] and passes each [`Event`] to the caller. It keeps no
 //! cache. The pure module `schedule` decides about the next request and the pause before it. [`WatchHealth`] can be
-//! read at any time. A [`ReadCache`] uses informers to save repeated reads of named objects.
+//! read at any time. A [`ReadCache`] uses informers to avoid repeated reads of named objects.
 //!
 //! This replaces the `watcher` of kube-runtime, which
 //!

@@ -1,4 +1,4 @@
-//! Saves repeated reads of named objects: the last answer is reused until a watch reports a change.
+//! Avoids repeated reads of named objects: the last answer is reused until a watch reports a change.
 
 use std::sync::Arc;
 
@@ -15,8 +15,9 @@ use crate::informer::Informer;
 
 /// Caches the answer to a read of some objects while watches show that they are unchanged.
 ///
-/// A watch needs the rights `list` and `watch` for its object's name. While one is not open, because these rights are
-/// missing or the API server fails, every read goes to the API server. So a caller that reads regularly polls only then.
+/// A watch needs the RBAC permissions `list` and `watch` for its object's name. While a watch is not open, because
+/// these permissions are missing or the API server is unavailable, every read goes to the API server. So a caller that
+/// reads regularly causes regular requests only then.
 pub struct ReadCache<T> {
     cached: Arc<Mutex<Cached<T>>>,
     healths: Vec<watch::Receiver<WatchHealth>>,

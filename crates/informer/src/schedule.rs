@@ -178,6 +178,8 @@ impl Schedule {
         }
     }
 
+    /// Whether a list may follow without a pause: the version has expired or the resource was not found, and no list
+    /// was repeated since the last steady watch.
     fn may_list_at_once(&self, failure: &Failure) -> bool {
         self.relists == 0 && matches!(failure.kind, FailureKind::Expired | FailureKind::NotFound)
     }

@@ -39,7 +39,7 @@ pub const CRANE: Package = Package::of("crane", "0.21.6");
 pub const COSIGN: Package = Package::of("cosign", "3.0.4");
 pub const PYTHON: Package = Package::of("python", "3.12.15");
 pub const ACTIONLINT: Package = Package::of("actionlint", "1.7.12");
-/// The newest compiler for which conda-forge has the standard libraries of both architectures.
+/// The newest Rust compiler for which conda-forge has the standard libraries of both amd64 and arm64.
 pub const RUST: Package = Package {
     with: &["rust-std-aarch64-unknown-linux-gnu", "rust-std-x86_64-unknown-linux-gnu"],
     ..Package::of("rust", "1.94.0")
