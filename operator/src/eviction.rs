@@ -1,8 +1,8 @@
 //! The [`Gate`], through which every eviction of a user's pod by the operator passes.
 //!
 //! The watchdog and the tasks for stranded sidecars and for old roots each ask it to evict pods. It first looks for
-//! *hazards*, which are reasons why the eviction could do harm, and spares the pod if one of them applies to the
-//! eviction's purpose. `docs/restart.md` explains this for users.
+//! *hazards*, which are reasons why the eviction could do harm, and *spares* the pod (exempts it from eviction) if one
+//! of them applies to the eviction's purpose. `docs/restart.md` explains this for users.
 
 pub mod cluster;
 

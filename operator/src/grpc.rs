@@ -173,7 +173,7 @@ impl Connection {
             Method::Update(ApiKind::Configuration) => Refusal::Configuration(Box::new(refusal)),
             _ => refusal,
         })?;
-        // Only the calls of a starting sidecar have a time limit
+        // Only the calls of a starting sidecar have a gRPC deadline
         // (docs/compatibility/operator.md#retries-of-sidecars).
         let phase = if parts.headers.contains_key("grpc-timeout") { Phase::Start } else { Phase::Running };
         let agent = parts.headers.get(header::USER_AGENT).and_then(|agent| agent.to_str().ok());
@@ -280,7 +280,7 @@ impl Connection {
     }
 
     /// Lists the pods of the caller's app from the API server, and returns the Configurations that they name. This is
-    /// the fallback for when the watch of pods cannot say.
+    /// the fallback for when the watch of pods knows no pod of the app.
     async fn listed_pods(&self, caller: &Caller) -> Result<AppConfigurations, PodsUnreadable> {
         // Boxed, so that this rarely used future does not enlarge the future of every call.
         let pods = Box::pin(self.pods.any_of_app(&caller.app())).await?;
@@ -337,8 +337,8 @@ impl Connection {
         // Streams that the sidecar has requested must be registered before the list is built, or it would miss a change
         // in between.
         self.opening.wait().await;
-        // If no list is safe, a running sidecar gets an undecodable one instead of an error, because after a failed
-        // poll it would stop applying events too.
+        // If a Secret is unresolved or a change of a Component is still being tried on a canary, a running sidecar gets
+        // an undecodable list instead of an error, because after a failed poll it would stop applying events too.
         let ignored = |reason: String| self.reply(caller, [frame::undecodable(&reason)].into_iter());
         let versions = match self.store.list(kind, caller, self.number, phase).await {
             Err(reason @ (Unavailable::Unresolved { .. } | Unavailable::OnTrial { .. })) => {

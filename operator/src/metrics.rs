@@ -48,14 +48,18 @@ pub struct Metrics {
     service_created: Family<AppLabel, Counter>,
     service_updated: Family<AppLabel, Counter>,
     service_deleted: Family<AppLabel, Counter>,
+    /// Changes of objects that the operator cannot parse.
     objects_refused: Family<KindLabel, Counter>,
     secrets_unresolved: Family<KindLabel, Counter>,
     reports_dropped: Counter,
+    /// Connections that were closed because their sidecar had stopped reading.
     connections_overdue: Counter,
+    /// Events that were merged with a queued one of the same object, because a sidecar read too slowly.
     events_merged: Family<KindLabel, Counter>,
     secret_fetches: Family<OutcomeLabel, Counter>,
     secrets_missing: Gauge,
     informers: Informers,
+    /// Calls of sidecars that are in flight, for example blocked until resources or Secrets are loaded.
     held_calls: Family<KindLabel, Gauge>,
     event_delivery: Family<KindLabel, Histogram, fn() -> Histogram>,
     list: Family<KindLabel, Histogram, fn() -> Histogram>,
@@ -63,6 +67,7 @@ pub struct Metrics {
     pub uninjected_pods: UninjectedPods,
     pub stranded_pods: StrandedPods,
     pub root_evictions: EvictionMetrics,
+    /// Calls of methods that this release does not know.
     pub unknown: UnknownMessages,
 }
 

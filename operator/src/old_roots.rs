@@ -29,7 +29,8 @@ use crate::metrics::root_evictions::{EvictionMetrics, Stop};
 use crate::pod_reader::all_pods;
 
 const TRUST_BUNDLE: &str = "dapr-trust-bundle";
-/// The annotation of the trust bundle's ConfigMap in which sentry publishes when the old CA of a rotation ends.
+/// The annotation of the trust bundle's ConfigMap in which sentry publishes when pods that trust only the old root of a
+/// rotation stop working.
 const OLD_ROOT_END: &str = "dapr.io/old-root-end";
 /// How often the trust bundle's ConfigMap is checked for new roots.
 const ROUND: Duration = Duration::from_secs(15);
@@ -37,7 +38,8 @@ const ROUND: Duration = Duration::from_secs(15);
 const LIST_EVERY: Duration = Duration::from_hours(1);
 /// Minimum delay between two passes while the roots are unchanged, and the delay after a failed round.
 const RETRY: Duration = Duration::from_mins(1);
-/// Added to [`RETRY`] for each pod that a pass tried and failed to evict, because thousands may be spared for weeks.
+/// Added to [`RETRY`] for each pod that a pass tried and failed to evict, because thousands may be exempt from eviction
+/// for weeks.
 const RETRY_PER_POD: Duration = Duration::from_secs(2);
 /// Interval between checks of whether the replacement of an evicted pod is ready.
 const LOOK_EVERY: Duration = Duration::from_secs(5);

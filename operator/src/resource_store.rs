@@ -98,7 +98,8 @@ struct Shards {
     listed_alone: BTreeSet<Namespace>,
     /// The start of the process, as time since 1970.
     epoch: Duration,
-    /// Whether an earlier process of the operator has kept the ledgers.
+    /// Whether an earlier process of the operator has already maintained the ledgers, which record the last change of
+    /// each object.
     are_ledgers_continued: bool,
 }
 
@@ -128,9 +129,11 @@ pub struct ResourceStore {
     /// Limits log lines about requests, by namespace of the caller. Callers without identity share the key "".
     pub request_log: LogLimiter<String>,
     pub manifests: Manifests,
-    /// The namespaces whose trials depend on the time.
+    /// The namespaces with a running *trial*, in which a changed Component goes to one canary sidecar before the
+    /// others. A task advances these trials as time passes.
     pub trying: Agenda,
-    /// The namespaces whose ledger has something to be saved.
+    /// The namespaces whose *ledger* has unsaved changes. It records the last change of each object, and the operator's
+    /// replicas share it through a ConfigMap.
     pub unsaved: Agenda,
 }
 
@@ -190,8 +193,8 @@ impl ResourceStore {
         for queue in woken {
             queue.wake();
         }
-        // The status of resources may have changed too, so the namespace's check is scheduled. Wakes cover first lists,
-        // changed pods and fetched Secrets.
+        // The status of resources may have changed too, so schedule a review of the namespace. `wakes` is not empty
+        // after a first list, a change of pods or a fetched Secret.
         if !effects.wakes.is_empty() || !effects.reports.is_empty() {
             self.manifests.changed(namespace);
         }
@@ -213,12 +216,13 @@ impl ResourceStore {
         }
     }
 
-    /// Records that the ledgers were kept before this process started. Must be called before anything is stored.
+    /// Records that an earlier process of the operator has already maintained the ledgers. Must be called before
+    /// anything is stored.
     pub fn continue_ledgers(&self) {
         self.shards.write().are_ledgers_continued = true;
     }
 
-    /// The text of the namespace's ledger, which then counts as saved.
+    /// Serializes the namespace's ledger, and marks it as saved.
     pub fn save_ledger(&self, namespace: &Namespace) -> String {
         self.shard(namespace).state.lock().index.ledger().save(self.now())
     }

@@ -33,6 +33,7 @@ struct Selection {
 #[derive(Default, Serialize)]
 struct Answer {
     sidecars: Vec<Row>,
+    /// Whether sidecars were left out because of `ITEMS`.
     truncated: bool,
 }
 

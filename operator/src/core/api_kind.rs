@@ -26,8 +26,9 @@ pub trait Served: Copy {
     /// (docs/compatibility/operator.md#rotated-secrets).
     fn pushes_rotated_secrets(self) -> bool;
 
-    /// Whether the ledger records the changes of this kind, because lists cannot be relied on to bring them. Sidecars
-    /// do not list the remembered kinds again, and the list of a kind with Secrets may be one that they do not apply.
+    /// Whether changes of this kind are recorded in the *ledger*, from which a replica learns what a reconnecting
+    /// sidecar has missed. That is needed where a list may not deliver them: sidecars never list the remembered kinds
+    /// again, and a list of Components or MCPServers may be withheld, for example while a Secret cannot be read.
     fn is_in_ledger(self) -> bool {
         self.is_remembered() || self.pushes_rotated_secrets()
     }

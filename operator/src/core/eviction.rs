@@ -27,8 +27,8 @@ const MAX_DOUBLINGS: usize = 6;
 const LOOK_EVERY: Duration = Duration::from_secs(5);
 /// Interval between those checks once the replacement is overdue.
 const LOOK_AT_OVERDUE_EVERY: Duration = Duration::from_mins(1);
-/// Once this many of a controller's replacement pods had to be evicted too, further evictions have the hazard
-/// `ComesBack`.
+/// Once this many of a controller's replacement pods had to be evicted too, evicting evidently does not help, and
+/// further evictions have the hazard `ComesBack`.
 const MAX_COMEBACKS: u32 = 3;
 /// How long a controller's record is kept after its last eviction, unless a replacement is still awaited.
 const REMEMBERED: Duration = Duration::from_hours(1);

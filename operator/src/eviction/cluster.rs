@@ -54,8 +54,8 @@ pub async fn call<T>(request: impl Future<Output = kube::Result<T>>) -> Result<T
     Ok(timeout(CALL_TIMEOUT, Box::pin(request)).await.map_err(|_elapsed| ApiError::NoAnswer)??)
 }
 
-/// Turns a 403 Forbidden into `Ok(None)`. The operator may lack a permission under upstream's roles, or in a namespace
-/// that is being deleted together with its roles.
+/// Turns a 403 Forbidden into `Ok(None)`. The operator may lack a permission under upstream's RBAC roles, or in a
+/// namespace that is being deleted together with its roles.
 pub fn if_allowed<T>(answer: Result<T, ApiError>) -> Result<Option<T>, ApiError> {
     match answer {
         Err(error) if error.is_forbidden() => Ok(None),

@@ -40,7 +40,7 @@ const IDLE: Duration = Duration::from_millis(250);
 const AT_ONCE: usize = 16;
 /// Timeout of one call to the API server.
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
-/// Shortest time between two questions to API discovery about which kinds have a status subresource.
+/// Minimum time between two requests to API discovery, which tell which kinds have a status subresource.
 const DISCOVER_EVERY: Duration = Duration::from_secs(30);
 /// The next review of a namespace waits at least this many times the duration of its last one. That limits a
 /// namespace's reviews to about 5% of the time.
@@ -54,6 +54,7 @@ pub struct Conditions {
     mode: StatusMode,
     rollout: Rollout,
     /// The number of requests that the informers of Dapr's kinds had made before the last successful discovery.
+    /// Discovery is repeated only once that number has changed.
     discovered_after: Option<u64>,
     /// The kinds whose CRD has a status subresource.
     kinds: BTreeSet<ApiKind>,

@@ -2,7 +2,7 @@
 //! again with one.
 //!
 //! It runs one *pass* at a time. A pass lists all candidates, and then asks the [`Gate`] to evict one after another, at
-//! a limited rate. The gate spares a pod if its eviction could do harm.
+//! a limited rate. The gate leaves a pod alone if its eviction could do harm.
 
 mod reporter;
 

@@ -1,4 +1,4 @@
-//! Hands namespaces from the store to a task that has work to do in them.
+//! A deduplicating work queue of namespaces, which the resource store fills and a background task drains.
 
 use std::collections::BTreeSet;
 
@@ -19,7 +19,7 @@ impl Agenda {
         }
     }
 
-    /// Waits until there is a namespace, and takes all.
+    /// Waits until the queue is not empty, and removes and returns all its namespaces.
     pub async fn take(&self) -> BTreeSet<Namespace> {
         while self.namespaces.lock().is_empty() {
             self.added.notified().await;

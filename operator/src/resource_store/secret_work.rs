@@ -1,5 +1,5 @@
-//! A queue from the namespaces' indexes to the task that fetches Secrets. It says which Secrets objects have begun or
-//! ceased to refer to. For each Secret, only the latest request is kept.
+//! A queue from the namespaces' indexes to the task that fetches Secrets. It names the Secrets that an object now
+//! refers to, and those that no object refers to any more. For each Secret, only the latest request is kept.
 
 use std::collections::BTreeSet;
 

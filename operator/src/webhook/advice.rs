@@ -3,7 +3,7 @@
 //!
 //! Their warnings reveal what exists in a namespace. So the API server calls each webhook only for users who may read
 //! those objects anyway. Any pod can reach the port, so a request is answered only if its path contains the secret
-//! token from the webhooks' configuration.
+//! token from their ValidatingWebhookConfiguration.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -106,6 +106,7 @@ pub enum Bundle {
     Absent,
 }
 
+/// What the operator does about the webhook in the CRD.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Verdict {
     Keep,

@@ -1,4 +1,5 @@
-//! Reads from a Component's JSON how daprd starts it, which decides how a change of it is tried.
+//! Reads from a Component's JSON how daprd initializes it. That decides whether and how a change of the Component gets
+//! a *trial*, in which one sidecar, the canary, gets it before the others.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,14 +15,16 @@ const INIT_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Startup {
-    /// The part of the type before the dot, such as `state`.
+    /// The part of `spec.type` before the dot, such as `state`.
     pub category: String,
     pub init_timeout: Duration,
-    /// False if a failure ends no sidecar, or the author wants all sidecars to get changes at once.
+    /// Whether a change needs a trial. False with `ignoreErrors`, because a failed initialization then makes no sidecar
+    /// exit, and with the annotation `dapr.io/canary: "false"`.
     pub needs_trial: bool,
-    /// Whether the Component has the setting `actorStateStore`. daprd before 1.18.2 ignores changes of such a one.
+    /// Whether the Component has the setting `actorStateStore`. daprd before 1.18.2 ignores changes of such a
+    /// Component.
     pub is_actor_store: bool,
-    /// A fingerprint of all that the start depends on, which leaves out the scopes.
+    /// A hash of `spec` and `auth`, on which the initialization depends. A change of the scopes does not affect it.
     pub settings: u64,
 }
 
@@ -57,7 +60,7 @@ struct Setting {
 }
 
 impl Startup {
-    /// `json` is the Component as sidecars get it.
+    /// Parses `json`, the Component as sidecars get it. Whatever cannot be parsed gets its default.
     pub fn read(json: &[u8]) -> Self {
         let Component { metadata, spec, auth } = serde_json::from_slice(json).unwrap_or_default();
         let settings = hash([spec, auth].map(|part| part.map(RawValue::get)));

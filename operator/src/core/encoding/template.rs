@@ -75,6 +75,7 @@ pub enum Absence {
     Key,
     /// The API server has not answered in time.
     Late,
+    /// The operator may not read the Secret. Contains the reason.
     Refused(Arc<str>),
     /// The reference names something that cannot be the name of a Secret.
     Name,

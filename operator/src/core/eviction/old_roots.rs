@@ -1,8 +1,8 @@
 //! Decides which pods are evicted because their sidecar lacks the current root certificate, and how fast.
 //!
 //! A sidecar reads its trust anchors only at its start. It loses its connections when the last of them expires, or when
-//! the old CA of a root rotation ends. The old CA can end years before its root does, so sentry publishes that date.
-//! The earlier of the two times is called the pod's *end*.
+//! the old CA of a root rotation expires or stops being used. That can be years before the old root certificate
+//! expires, so sentry publishes that date. The earlier of the two times is called the pod's *end*.
 
 use std::time::Duration;
 
@@ -25,7 +25,8 @@ pub const LAST_DAYS: Duration = Duration::from_hours(3 * 24);
 pub struct Roots {
     /// The current trust anchors, in PEM.
     pub anchors: String,
-    /// When the old CA of a root rotation ends. Set only while the rotation's new issuer signs.
+    /// When pods that trust only the old root of a rotation stop working. Set only while the rotation's new issuer
+    /// signs, or while the rotation waits for such pods to restart.
     pub old_end: Option<Timestamp>,
 }
 

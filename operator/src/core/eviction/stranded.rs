@@ -26,7 +26,7 @@ const RESTART_AFTER: Duration = Duration::from_secs(90);
 /// Grace period without evictions after an outage. If packets were dropped, a sidecar notices the end of the outage
 /// only at the next TCP retransmission, which may take two minutes.
 const RECONNECT_AFTER_OUTAGE: Duration = Duration::from_secs(150);
-/// Delay before the next attempt to evict a pod, for example after it was spared or its eviction was refused.
+/// Delay before the next attempt to evict a pod, for example after the eviction was skipped as unsafe, or refused.
 const OFFER_AGAIN: Duration = Duration::from_secs(30);
 
 /// A sidecar as placement identifies it.
@@ -148,8 +148,8 @@ impl Absences {
     }
 
     /// Postpones evictions in each namespace in which no sidecar is connected to placement, because a new pod would not
-    /// reach placement either. Called in every round, so that the grace period for reconnecting runs from the end of
-    /// the outage.
+    /// reach placement either. Called after every poll of placement, so that the grace period for reconnecting runs
+    /// from the end of the outage.
     pub fn excuse(&mut self, now: Uptime, connected_namespaces: &BTreeSet<String>) {
         for (sidecar, absence) in &mut self.0 {
             if !connected_namespaces.contains(sidecar.app.namespace.as_str()) {

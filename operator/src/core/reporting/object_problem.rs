@@ -29,7 +29,8 @@ pub enum ObjectProblem {
     /// A sidecar was sent a WorkflowAccessPolicy without the grants that it cannot enforce. `reason` says why the first
     /// of them was removed.
     Withheld { app_id: AppId, version: SidecarVersion, reason: Arc<str> },
-    /// The last change of a Component is held back, because a sidecar has exited after it. Contains the whole message.
+    /// The last change of a Component is withheld from running sidecars, because a sidecar exited after getting it.
+    /// Contains the whole message.
     Held(Arc<str>),
 }
 

@@ -49,7 +49,7 @@ impl Rollout {
     }
 }
 
-/// The pod's label `pod-template-hash`. `None` for a pod that is past its deletion deadline, such as one on a lost
+/// The pod's label `pod-template-hash`. `None` for a pod that is past its deletion deadline, such as one on a failed
 /// node.
 fn template(pod: &Object<'_>) -> Option<String> {
     let PartialObjectMeta::<Pod> { metadata, .. } = serde_json::from_str(pod.json().get()).ok()?;
