@@ -30,8 +30,9 @@ const ATTEMPTS: usize = 8;
 const PAUSE: Duration = Duration::from_millis(250);
 /// Each write stores the whole ConfigMap again, so a large one is written less often.
 const BYTES_PER_PAUSE: usize = 32 << 10;
-/// Delay after a failed write, and between two searches for a missing ConfigMap.
+/// Delay after a failed write.
 const RETRY: Duration = Duration::from_secs(5);
+/// Time between two reads of a ConfigMap that was missing or unreadable at the start.
 const SEARCH_EVERY: Duration = Duration::from_mins(1);
 
 /// The ConfigMap as it was last seen.
@@ -53,24 +54,31 @@ impl Ledgers {
     /// Reads the ledgers into the store, which must still be empty. `namespace` is the operator's own.
     pub async fn load(client: Client, namespace: Namespace, store: Arc<ResourceStore>) -> Self {
         let ledgers = Self { client, namespace, store, saved: Mutex::default(), log: LogLimiter::strict() };
-        for _attempt in 0..ATTEMPTS {
-            match ledgers.read().await {
-                Ok(Some(found)) => {
-                    if found.data.as_ref().is_some_and(|data| data.contains_key(FORMAT.0)) {
-                        ledgers.store.continue_ledgers();
-                    }
-                    ledgers.merge(found);
-                    return ledgers;
+        match ledgers.read_first().await {
+            Ok(found) => {
+                if found.data.as_ref().is_some_and(|data| data.contains_key(FORMAT.0)) {
+                    ledgers.store.continue_ledgers();
                 }
-                Ok(None) => break,
-                Err(_) => sleep(PAUSE).await,
+                ledgers.merge(found);
+            }
+            Err(error) => tracing::warn!(
+                %error,
+                name = CONFIG_MAP,
+                "ConfigMap cannot be read: a sidecar that changes replicas may miss a deletion, or get a change that is held"
+            ),
+        }
+        ledgers
+    }
+
+    async fn read_first(&self) -> Result<ConfigMap, BoxError> {
+        let mut read = self.read().await;
+        for _attempt in 1..ATTEMPTS {
+            if read.is_err() {
+                sleep(PAUSE).await;
+                read = self.read().await;
             }
         }
-        tracing::warn!(
-            name = CONFIG_MAP,
-            "ConfigMap cannot be read: a sidecar that changes replicas may miss a deletion, or get a change that is held"
-        );
-        ledgers
+        Ok(read?.ok_or("it does not exist, or the operator lacks the permission to get it")?)
     }
 
     pub async fn run(self, stop: CancellationToken) -> Result<(), BoxError> {

@@ -11,6 +11,7 @@ use crate::core::encoding::object::AppIdentity;
 use crate::pod_reader::PodReader;
 use crate::resource_store::ResourceStore;
 
+/// Time between two checks whether a trial has passed, while any is running.
 const STEP: Duration = Duration::from_millis(250);
 
 pub async fn run(store: Arc<ResourceStore>, pods: PodReader, stop: CancellationToken) -> Result<(), BoxError> {

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use cluster::process::{Identity, Suspended};
 use cluster::{control_plane, wait_for, wait_until};
 use e2e::compat::{restart_operator, scale_operator};
@@ -310,51 +310,77 @@ async fn a_restart_of_the_operator_under_load_fails_no_call_and_reloads_no_sidec
     .await
 }
 
+fn scoped_to(app: &str, mut fields: Value) -> Value {
+    fields["scopes"] = json!([app]);
+    fields
+}
+
+/// Each of these apps gets one change for which daprd reloads.
+const RELOADING: [&str; 5] = ["gains-policy", "loses-policy", "loses-endpoint", "leaves-scope", "gets-reference"];
+
+async fn prepare_absence(trial: &Trial) -> Result<()> {
+    let store = || component("state.in-memory", json!([]));
+    prepare_reloading_kinds(trial).await?;
+    trial.apply_dapr("Component", "old", store()).await?;
+    trial.apply_dapr("Component", "moved", scoped_to("watcher", store())).await?;
+    trial.apply_dapr("Component", "rotating", store_with_prefix_from_secret(trial)?).await?;
+    trial.apply_dapr("Resiliency", "old", scoped_to("loses-policy", resiliency("8s"))).await?;
+    for (name, app) in [("old", "loses-endpoint"), ("narrowed", "leaves-scope"), ("referring", "gets-reference")] {
+        trial.apply_dapr("HTTPEndpoint", name, scoped_to(app, endpoint(name))).await?;
+    }
+    trial.apply_secret("other", json!({ "value": "other" })).await
+}
+
+async fn change_in_absence(trial: &Trial) -> Result<()> {
+    let store = || component("state.in-memory", json!([]));
+    trial.apply_dapr("Component", "new", store()).await?;
+    trial.delete_dapr("Component", "old").await?;
+    trial.apply_dapr("Component", "moved", scoped_to("gains-policy", store())).await?;
+    trial.apply(shared_secret("two")).await?;
+    trial.apply_dapr("MCPServer", "tools", mcp_server("one")).await?;
+    trial.apply_dapr("WorkflowAccessPolicy", "guard", policy("one")).await?;
+    trial.apply_dapr("Resiliency", "new", scoped_to("gains-policy", resiliency("7s"))).await?;
+    trial.delete_dapr("Resiliency", "old").await?;
+    trial.delete_dapr("HTTPEndpoint", "old").await?;
+    trial.apply_dapr("HTTPEndpoint", "narrowed", scoped_to("nobody", endpoint("narrowed"))).await?;
+    let mut referring = scoped_to("gets-reference", endpoint("referring"));
+    referring["spec"]["headers"][0]["secretKeyRef"]["name"] = "other".into();
+    trial.apply_dapr("HTTPEndpoint", "referring", referring).await
+}
+
 async fn changes_made_while_the_operator_was_away_arrive_and_reload_only_whom_they_concern() -> Result<()> {
     with_namespace("hot-away", async |trial| {
-        prepare_reloading_kinds(trial).await?;
-        trial.apply_dapr("Component", "old", component("state.in-memory", json!([]))).await?;
-        let scoped_to = |app: &str, mut fields: Value| {
-            fields["scopes"] = json!([app]);
-            fields
-        };
-        let moved = component("state.in-memory", json!([]));
-        trial.apply_dapr("Component", "moved", scoped_to("watcher", moved.clone())).await?;
-        trial.apply_dapr("Resiliency", "old", scoped_to("concerned", resiliency("8s"))).await?;
-        for name in ["old", "narrowed"] {
-            trial.apply_dapr("HTTPEndpoint", name, scoped_to("concerned", endpoint(name))).await?;
-        }
+        prepare_absence(trial).await?;
         let watcher = trial.deploy(&App::new("watcher").configured("settings")).await?.remove(0);
-        let concerned = trial.deploy(&App::new("concerned")).await?.remove(0);
+        let concerned = try_join_all(RELOADING.map(App::new).iter().map(|app| trial.deploy(app))).await?.concat();
+        let [gains_policy, loses_policy, loses_endpoint, leaves_scope, gets_reference] = &concerned[..] else {
+            bail!("{} sidecars run", concerned.len());
+        };
+        watcher.keeps_state("rotating").await?;
         let all = Watched::with_applications(&trial.access, vec![watcher.clone()]).await?;
         let before = all.reconnections().await?;
         scale_operator(&trial.access, &trial.cluster, 0).await?;
-        trial.apply_dapr("Component", "new", component("state.in-memory", json!([]))).await?;
-        trial.delete_dapr("Component", "old").await?;
-        trial.apply_dapr("MCPServer", "tools", mcp_server("one")).await?;
-        trial.apply_dapr("WorkflowAccessPolicy", "guard", policy("one")).await?;
-        trial.delete_dapr("Resiliency", "old").await?;
-        trial.delete_dapr("HTTPEndpoint", "old").await?;
-        trial.apply_dapr("HTTPEndpoint", "narrowed", scoped_to("nobody", endpoint("narrowed"))).await?;
-        trial.apply_dapr("Component", "moved", scoped_to("concerned", moved)).await?;
+        change_in_absence(trial).await?;
         scale_operator(&trial.access, &trial.cluster, OPERATORS).await?;
         wait_for("the changes arrive", ARRIVES_AFTER_ABSENCE, async || {
             watcher.has("components", "new").await?;
             watcher.lacks("components", "old").await?;
             watcher.lacks("components", "moved").await?;
-            concerned.has("components", "moved").await?;
+            ensure!(watcher.kept_state("rotating").await?.is_none(), "the sidecar uses the Secret's former value");
             watcher.has("mcpServers", "tools").await?;
             watcher.has("workflowAccessPolicies", "guard").await?;
-            concerned.lacks("resiliencies", "old").await?;
-            concerned.lacks("httpEndpoints", "old").await?;
-            concerned.lacks("httpEndpoints", "narrowed").await?;
+            gains_policy.has("components", "moved").await?;
+            gains_policy.has("resiliencies", "new").await?;
+            loses_policy.lacks("resiliencies", "old").await?;
+            loses_endpoint.lacks("httpEndpoints", "old").await?;
+            leaves_scope.lacks("httpEndpoints", "narrowed").await?;
+            ensure!(!gets_reference.reloads().await?.is_empty(), "the changed reference has caused no reload");
             Ok(Some(()))
         })
         .await?;
         all.reconnect(&before).await?;
         holds_for(WATCHED, async || {
-            // daprd logs each of the three events, although they may share one reload.
-            concerned.reloaded_at_most(3).await?;
+            try_join_all(concerned.iter().map(|sidecar| sidecar.reloaded_at_most(1))).await?;
             all.are_undisturbed().await
         })
         .await

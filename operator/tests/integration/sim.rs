@@ -97,6 +97,9 @@ enum Step {
     ReadLedgers {
         operator: usize,
     },
+    DelayLedgers {
+        operator: usize,
+    },
     Pass {
         seconds: u64,
     },
@@ -120,6 +123,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
         3 => operator.clone().prop_map(|operator| Step::ListAll { operator }),
         10 => (operator.clone(), kind.clone()).prop_map(|(operator, kind)| Step::Watch { operator, kind }),
         2 => operator.clone().prop_map(|operator| Step::ReadLedgers { operator }),
+        1 => operator.clone().prop_map(|operator| Step::DelayLedgers { operator }),
         6 => (operator, 0..9_usize, 0..4_u8).prop_map(|(operator, which, late)| Step::Answer { operator, which, late: late == 0 }),
         6 => (0..9_usize).prop_map(|at| Step::Settle { at }),
         20 => (0..9_usize, 0..9_usize).prop_map(|(at, which)| Step::Call { at, which }),
@@ -193,6 +197,7 @@ fn play(world: &mut World, step: &Step) {
         Step::Break { at } => world.break_connection(at),
         Step::Notice { at } => drop(world.notice_break(at)),
         Step::ReadLedgers { operator } => world.read_ledgers(operator),
+        Step::DelayLedgers { operator } => world.delay_ledgers(operator),
         Step::Pass { seconds } => world.pass(seconds),
     }
 }
@@ -212,6 +217,11 @@ fn violations(fault: Fault, steps: &[Step]) -> Vec<String> {
         }
     }
     world.heal();
+    // A canary that got a bad version and its correction exits, and only its next start shows that the second one works.
+    if !world.ended.is_empty() {
+        world.restart_exited();
+        world.settle_all(3);
+    }
     world.check_convergence();
     if fault == Fault::None {
         world.check_rebuild();

@@ -19,22 +19,22 @@ const CLOCK_ERROR: u64 = 2_000;
 pub struct Canary {
     pub id: SidecarId,
     pub connection: u64,
-    /// When it was sent the change.
+    /// When the canary was sent the change.
     pub since: Uptime,
-    /// When its stream ended.
+    /// When the canary's stream ended.
     pub lost: Option<Uptime>,
-    /// Whether it may be of a release that ignores this change, which only its pod can tell.
+    /// Whether the canary may run a daprd that ignores this change. Only the image in its pod tells that.
     pub may_ignore: bool,
-    /// When its pod was last requested.
+    /// When the canary's pod was last requested from the API server.
     read: Option<Uptime>,
 }
 
 /// What the pod of a canary shows.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Fate {
-    /// Nothing speaks against it so far.
+    /// The canary has not exited so far.
     Open,
-    /// It proves nothing, because it has left for another reason or ignores the change.
+    /// The canary proves nothing, because it has left for another reason or ignores the change.
     Unfit,
     /// Contains the pod's name, and how the sidecar has ended.
     Exited(String, String),
@@ -45,14 +45,14 @@ impl Canary {
         Self { id, connection, since: now, lost: None, may_ignore, read: None }
     }
 
-    /// Whether the pods of its app are to be read now.
+    /// Whether the pods of the canary's app are to be read now.
     pub fn take_read(&mut self, now: Uptime) -> bool {
         let is_due = (self.lost.is_some() || self.may_ignore) && self.read.is_none_or(|at| at + READ_EVERY <= now);
         self.read = is_due.then_some(now).or(self.read);
         is_due
     }
 
-    /// Judges it by the `pods` of its app. `sent` is [`Canary::since`] in milliseconds since 1970.
+    /// Judges the canary by the `pods` of its app. `sent` is [`Canary::since`] in milliseconds since 1970.
     ///
     /// Behind a proxy, no pod has the canary's address, and then any of them may be the one.
     pub fn fate(&self, pods: &[AppPod], sent: u64, now: Uptime) -> Fate {

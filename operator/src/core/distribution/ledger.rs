@@ -254,6 +254,25 @@ mod tests {
         }
     }
 
+    /// Replicas of different releases share the ConfigMap, so this text must keep its meaning.
+    #[test]
+    fn format_1_is_read_and_written_unchanged() {
+        let saved = concat!(
+            r#"{"Component":{"bus":{"at":32400001,"category":"pubsub","outcome":"passed","revision":"77aa00bb 1"},"#,
+            r#""store":{"at":32400002,"outcome":{"failed":"it exited"},"revision":"0f3a9c1e 4 valkey=8812"}},"#,
+            r#""HTTPEndpoint":{"api":{"at":32400003,"outcome":"deleted","revision":""}},"#,
+            r#""Resiliency":{"new":{"at":32400004,"outcome":"changed","revision":"c0ffee00 2"},"#,
+            r#""old":{"at":32400005,"outcome":"found","revision":"c0ffee01 1"}}}"#,
+        );
+        let mut ledger = ledger(0);
+        ledger.merge(saved);
+        let store = Revision::new("0f3a9c1e-5d0b-4c57-9a41-6f2f6c1d8e33", 4, [("valkey", "8812")]);
+        assert_eq!(ledger.outcome(KIND, "store", &store), Some(&Outcome::Failed("it exited".into())));
+        assert!(ledger.get(ApiKind::HttpEndpoint, "api").unwrap().is_deleted());
+        let value = |text: &str| serde_json::from_str::<serde_json::Value>(text).unwrap();
+        assert_eq!(value(&ledger.save(Uptime::ZERO)), value(saved));
+    }
+
     #[test]
     fn deletions_expire_by_age_and_number_and_do_not_come_back() {
         let (mut one, mut other) = (ledger(0), ledger(0));

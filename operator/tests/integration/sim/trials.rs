@@ -68,6 +68,7 @@ proptest! {
         let (mut world, ended) = ended(Fault::None, is_new, &during, &after);
         prop_assert!((1..=OPERATORS).contains(&ended), "{ended} have ended");
         world.heal();
+        world.check_convergence();
         world.restart_exited();
         world.settle_all(3);
         world.check_convergence();

@@ -25,7 +25,7 @@ pub struct Stored {
     pub generation: u32,
     /// The version with which it was created.
     pub uid: u64,
-    /// Whether it is a Component that ends a sidecar if it does not start.
+    /// Whether the object is a Component that ends a sidecar if it does not start.
     pub is_required: bool,
 }
 

@@ -109,7 +109,7 @@ impl Sidecar {
         self.streams.values_mut().chain(half_open)
     }
 
-    /// Its pod, as the API server has it.
+    /// The sidecar's pod, as the API server has it.
     fn pod(&self) -> AppPod {
         let exited = json!({ "terminated": { "exitCode": 1 } });
         let state = if self.daprd.has_exited() { exited } else { json!({ "running": {} }) };

@@ -71,9 +71,10 @@ impl Index {
     /// Keeps the changes recent that still wait for a Secret or a trial, because sidecars get them only later.
     pub(super) fn renew_waiting(&mut self, now: Uptime) {
         for kind in ApiKind::ALL.into_iter().filter(|kind| kind.is_remembered()) {
-            let recent = self.ledger.recent(kind, None, now).into_iter().filter(|_| !self.deferred.is_empty());
+            let mut recent = if self.deferred.is_empty() { Vec::new() } else { self.ledger.recent(kind, None, now) };
+            recent.retain(|(_, record)| record.outcome != Outcome::Deleted);
             let incomplete = self.objects.entries(kind).iter().filter(|(_, entry)| !entry.is_complete());
-            for name in recent.map(|(name, _)| name).chain(incomplete.map(|(name, _)| Arc::clone(name))) {
+            for name in recent.into_iter().map(|it| it.0).chain(incomplete.map(|(name, _)| Arc::clone(name))) {
                 self.ledger.renew(kind, &name, now);
             }
         }

@@ -175,8 +175,9 @@ impl World {
     fn may_lack(&self, object: &Stored, has_other: bool) -> bool {
         object.secret.as_ref().is_some_and(|(secret, _)| secret == IMPOSSIBLE)
             || self.lacks_value(object) && object.kind == ApiKind::Configuration
-            // The sidecar got the component, but cannot start it.
-            || self.lacks_value(object) && object.kind == ApiKind::Component && !has_other
+            // A component does not start without its value. An operator also withholds either kind if the key was missing
+            // at its own start, because the sidecar may have the value from before.
+            || self.lacks_value(object) && matches!(object.kind, ApiKind::Component | ApiKind::McpServer) && !has_other
     }
 
     /// Whether the object refers to a Secret or key that does not exist.

@@ -43,6 +43,8 @@ pub struct Operator {
     fetch_time: Duration,
     /// The ledgers as it has last read them.
     ledgers: BTreeMap<String, String>,
+    /// Whether the operator's next write of the ledgers waits until it reads them again. A restart loses that write.
+    delays_ledgers: bool,
     /// Whether there were ledgers at its start.
     is_continued: bool,
     /// Number of restarts.
@@ -93,7 +95,8 @@ impl World {
                 open.queued.push_back(event);
             }
         }
-        if self.fault != Fault::KeepsNoLedger && self.operators[at].index(name).ledger().is_unsaved() {
+        let writes = self.fault != Fault::KeepsNoLedger && !self.operators[at].delays_ledgers;
+        if writes && self.operators[at].index(name).ledger().is_unsaved() {
             // The first write meets a conflict, so the operator reads the ConfigMap, and then writes again.
             let saved = self.ledgers.get(name).cloned().unwrap_or_default();
             if self.operators[at].ledgers.insert(name.to_owned(), saved.clone()).as_ref() == Some(&saved) {
@@ -108,11 +111,17 @@ impl World {
         self.input(at, name, |index, now| index.merge_ledger(saved, now));
     }
 
-    /// The operator's watch brings the ConfigMap with the ledgers.
+    pub fn delay_ledgers(&mut self, at: usize) {
+        self.operators[at].delays_ledgers = true;
+    }
+
+    /// The operator's watch brings the ConfigMap with the ledgers, and a delayed write completes.
     pub fn read_ledgers(&mut self, at: usize) {
-        for (name, saved) in self.ledgers.clone() {
-            self.operators[at].ledgers.insert(name.clone(), saved.clone());
-            self.merge_ledger(at, &name, &saved);
+        self.operators[at].delays_ledgers = false;
+        for name in NAMESPACES {
+            let saved = self.ledgers.get(name).cloned().unwrap_or_default();
+            self.operators[at].ledgers.insert(name.to_owned(), saved.clone());
+            self.merge_ledger(at, name, &saved);
         }
     }
 
