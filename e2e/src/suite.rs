@@ -5,7 +5,7 @@
 //! | `needs`, `program` | what a test can declare |
 //! | `options` | the flags that select tests |
 //! | `plan` | which tests run, in which order, and which side by side |
-//! | `builds`, `runner` | build their programs, and run them |
+//! | `builds`, `runner`, `pacer` | build their programs, and run as many at once as the machine bears |
 //! | `test_bed` | brings the cluster into the state that a test needs |
 //! | `child` | each test is a process, with a log and a time limit |
 //! | `test_programs`, `unit` | build and run the test programs of all crates |
@@ -19,6 +19,7 @@ mod child;
 mod inputs;
 pub mod needs;
 mod options;
+mod pacer;
 mod packages;
 mod plan;
 pub mod program;

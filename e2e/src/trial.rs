@@ -36,6 +36,8 @@ const GONE: Duration = Duration::from_mins(5);
 const READY: Duration = Duration::from_secs(90);
 /// Interval of repeated checks.
 const LOOK: Duration = Duration::from_secs(1);
+/// Number of warning Events that a failed test prints.
+const WARNINGS: usize = 4;
 
 pub struct Trial {
     pub access: Access,
@@ -47,7 +49,10 @@ pub struct Trial {
 pub async fn with_namespace(namespace: &'static str, test: impl AsyncFnOnce(&Trial) -> Result<()>) -> Result<()> {
     let trial = Trial { access: Access::running().await?, cluster: Cluster::current()?, namespace };
     trial.create_namespace().await?;
-    Box::pin(test(&trial)).await?;
+    if let Err(error) = Box::pin(test(&trial)).await {
+        trial.say_warnings();
+        return Err(error);
+    }
     trial.delete_namespace().await
 }
 
@@ -100,6 +105,14 @@ impl Trial {
     async fn delete_namespace(&self) -> Result<()> {
         let namespaces = Api::<Namespace>::all(self.access.client());
         namespaces.delete(self.namespace, &DeleteParams::default()).await.map(drop).context("delete the namespace")
+    }
+
+    /// Prints the latest warnings about the namespace's pods, which tell why one has not started.
+    fn say_warnings(&self) {
+        let get = ["get", "events", "-n", self.namespace, "--sort-by=.lastTimestamp", "--no-headers"];
+        let of_pods = "--field-selector=type=Warning,involvedObject.kind=Pod";
+        let events = self.cluster.kubectl(&[&get[..], &[of_pods]].concat()).unwrap_or_default();
+        events.lines().skip(events.lines().count().saturating_sub(WARNINGS)).for_each(say);
     }
 
     /// Applies an object in the namespace. Fields that an earlier call set and this one omits are removed.

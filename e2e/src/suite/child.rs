@@ -11,7 +11,7 @@ use cluster::wait_until;
 use programs::progress::{say, step};
 
 use super::needs::Lane;
-use super::record::RunRecord;
+use super::record::{LOG, RunRecord, end_of};
 
 /// Three times as long as the longest test.
 const HANGS: Duration = Duration::from_mins(30);
@@ -24,7 +24,7 @@ const OWNER_VARIABLE: &str = "DAPRCP_STARTED_BY";
 
 /// Records and returns whether the test passed.
 pub fn run(name: &str, lane: Lane, command: &mut Command, record: &RunRecord) -> Result<bool> {
-    let (path, began) = (record.folder_of(name)?.join("test.log"), Instant::now());
+    let (path, began) = (record.folder_of(name)?.join(LOG), Instant::now());
     let log = File::create(&path).with_context(|| format!("create {}", path.display()))?;
     command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
     let ticks = Ticks::now()?;
@@ -34,9 +34,7 @@ pub fn run(name: &str, lane: Lane, command: &mut Command, record: &RunRecord) ->
     if has_passed {
         say(format!("passed in {} s: {name}", began.elapsed().as_secs()));
     } else {
-        let text = String::from_utf8_lossy(&fs::read(&path)?).into_owned();
-        let end: Vec<_> = text.lines().skip(text.lines().count().saturating_sub(SHOWN)).collect();
-        say(format!("FAILED: {name}; {} ends with:\n    {}", path.display(), end.join("\n    ")));
+        say(format!("FAILED: {name}; {} ends with:\n    {}", path.display(), end_of(&path, SHOWN)));
         say(Ticks::now()?.describe_since(ticks));
     }
     Ok(has_passed)

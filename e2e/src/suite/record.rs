@@ -14,6 +14,10 @@ use super::results::{Code, Earlier, ResultTable, Verdict};
 
 /// The table for the next call, in the folder of the logs.
 const STORED: &str = "record.json";
+/// The output of a test, in its folder.
+pub const LOG: &str = "test.log";
+/// Lines of each failed test's log that are repeated below the table, where a reader of a long output looks first.
+const LINES_OF_A_CAUSE: usize = 12;
 
 pub struct RunRecord {
     /// Has a folder with the logs of each test. The table is beside it, with the ending `txt`.
@@ -25,6 +29,12 @@ pub struct RunRecord {
     table: Mutex<ResultTable>,
     /// The tests by which this call is judged.
     selected: BTreeSet<String>,
+}
+
+/// The last `lines` of a log, to be printed after an indentation.
+pub fn end_of(log: &Path, lines: usize) -> String {
+    let text = fs::read(log).map_or_else(|error| error.to_string(), |bytes| String::from_utf8_lossy(&bytes).into());
+    text.lines().skip(text.lines().count().saturating_sub(lines)).collect::<Vec<_>>().join("\n    ")
 }
 
 /// The folder of the latest record of a kind, and that of the record with other settings before it. The second is kept
@@ -141,6 +151,9 @@ impl RunRecord {
         let count = |verdict| self.selected.iter().filter(|test| table.rows[*test].verdict == verdict).count();
         let (passed, failed) = (count(Verdict::Passed), count(Verdict::Failed) + count(Verdict::SetUpFailed));
         println!("\n{table}\nThis table is in {folder}.txt, and the logs are in {folder}/");
+        for test in self.selected.iter().filter(|test| table.rows[*test].verdict == Verdict::Failed) {
+            println!("{test} ended with:\n    {}", end_of(&self.logs_of(test).join(LOG), LINES_OF_A_CAUSE));
+        }
         match self.selected.len() - passed - failed {
             0 => println!("{passed} passed, {failed} failed"),
             skipped => println!("{passed} passed, {failed} failed, {skipped} skipped"),

@@ -16,6 +16,7 @@ use programs::retry::retried;
 use super::builds::Builds;
 use super::child;
 use super::needs::{Bed, Test};
+use super::pacer::Pacer;
 use super::plan::{Plan, Stage};
 use super::record::RunRecord;
 use super::results::Verdict;
@@ -108,7 +109,9 @@ impl<'a> Runner<'a> {
             ensure!(bed.has_worked(), "no further test is run, because the cluster does not start");
             return Ok(());
         }
-        let passed = in_turns(&tests, first.needs.lane().width(), |test| self.run_one(test, test_bed::save_evidence))?;
+        let pacer = Pacer::default();
+        let run = |test: &Test| pacer.run(|| self.run_one(test, test_bed::save_evidence));
+        let passed = in_turns(&tests, first.needs.lane().width(), run)?;
         bed.was_used(&first.needs, !passed.contains(&false))
     }
 
