@@ -216,7 +216,7 @@ impl Reading<'_> {
         } else if left_out > 0 {
             self.lacks(
                 &format!("the histories of {left_out} instances"),
-                &format!("only the {HISTORIES} oldest are read"),
+                &format!("only {HISTORIES} are read, those with failing work and the oldest first"),
             );
         }
     }

@@ -172,7 +172,7 @@ impl Restore<'_> {
                 Stored::Exists => {
                     existing += 1;
                     if self.names_existing {
-                        eprintln!("both have, and upstream's stays: {}", printable(&name));
+                        eprintln!("both schedulers have this job, and upstream's version stays: {}", printable(&name));
                     }
                 }
                 Stored::Unfit => unfit.push(name),

@@ -266,8 +266,10 @@ impl Container {
         Some(self.port("--app-port", 0)).filter(|port| *port > 0)
     }
 
+    /// Whether a boolean flag is on. The last occurrence wins.
     pub fn has_switch(&self, name: &str) -> bool {
-        self.arguments.iter().any(|argument| matches!(argument.strip_prefix(name), Some("" | "=true")))
+        let mut values = self.arguments.iter().filter_map(|argument| argument.strip_prefix(name));
+        matches!(values.rfind(|value| value.is_empty() || value.starts_with('=')), Some("" | "=true"))
     }
 }
 
