@@ -154,7 +154,7 @@ fn gives_way(at: i64) -> String {
 /// `signing` is the reason, because a user who began the rotation may have wanted to be rid of that root.
 fn kept(signing: Option<&str>) -> (Severity, &'static str, String) {
     let Some(name) = signing else {
-        let note = "the old CA has expired: its root stays among the anchors for the histories of signed workflows";
+        let note = "the rotation has ended: the old root stays among the anchors for the histories of signed workflows";
         return (Severity::Normal, "RootRotationDone", note.into());
     };
     let note = format!(
