@@ -12,6 +12,7 @@ mod counters;
 mod handshake;
 mod listener;
 mod refused;
+mod turns;
 
 use std::future::poll_fn;
 use std::io;

@@ -6,13 +6,13 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::task::Poll;
 
-use client_limits::{Displaceable, KeyedSemaphores};
+use client_limits::Displaceable;
 use futures::{pending, poll};
 use rustls::ServerConfig;
 use rustls::server::Acceptor;
 use tokio::io::{AsyncReadExt, join};
 use tokio::net::TcpStream;
-use tokio::sync::Semaphore;
+use tokio::net::tcp::OwnedReadHalf;
 use tokio::task::yield_now;
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_rustls::LazyConfigAcceptor;
@@ -20,19 +20,38 @@ use tokio_rustls::server::TlsStream;
 
 use super::connection::{Connection, Metered};
 use super::counters::Counters;
+use super::turns::Turns;
 
 /// Max number of bytes that are read from a client during its handshake. Certificate and signature need about 3 KiB,
 /// but TLS allows 64 KiB for each message, which would stay in memory until the message is complete. The limit leaves
 /// room for one TLS record (16 KiB) of application data, because the client may send it right after its last handshake
 /// message.
 const HANDSHAKE_BYTES: u64 = 34 << 10;
+/// Max number of steps in each queue of [`Cpu`] that compute before other tasks get to run. With a lower value, a crowd
+/// of honest clients would wait too long.
+const AT_ONCE: usize = 8;
+
+/// The queues of one listener for the steps of handshakes.
+#[derive(Clone)]
+pub(super) struct Cpu {
+    /// For the first step, in which the server signs. The backlog of an overload is here.
+    new: Turns,
+    /// For all further steps, so that a handshake whose signature is made does not wait behind that backlog.
+    begun: Turns,
+}
+
+impl Cpu {
+    pub(super) fn new() -> Self {
+        Self { new: Turns::new(AT_ONCE), begun: Turns::new(AT_ONCE) }
+    }
+}
 
 /// An accepted connection before its handshake.
 pub struct AcceptedConnection {
     pub(super) tcp: TcpStream,
     pub(super) remote: SocketAddr,
     pub(super) tls: Option<Arc<ServerConfig>>,
-    pub(super) cpu_permits: Arc<KeyedSemaphores<IpAddr>>,
+    pub(super) cpu: Cpu,
     pub(super) deadline: Instant,
     pub(super) counters: Arc<Counters>,
 }
@@ -65,12 +84,13 @@ impl AcceptedConnection {
     /// [`Displaceable::ForFairness`] when the client begins to wait for the server, and with [`Displaceable::Always`]
     /// when the server waits for the client again.
     pub async fn handshake(self, tell: impl Fn(Displaceable)) -> Option<Connection> {
-        let cpu_permits = self.cpu_permits.of(self.address());
-        let Self { tcp, remote, tls, deadline, counters, .. } = self;
+        let address = self.address();
+        let Self { tcp, remote, tls, cpu, deadline, counters } = self;
         let Some(tls) = tls else { return Some(Connection::plain(tcp, remote)) };
         let _in_flight = counters.begin();
         let (reader, writer) = tcp.into_split();
-        match timeout_at(deadline, accept(join(reader.take(HANDSHAKE_BYTES), writer), tls, &cpu_permits, tell)).await {
+        let metered = join(reader.take(HANDSHAKE_BYTES), writer);
+        match timeout_at(deadline, accept(metered, tls, (&cpu, address), tell)).await {
             Ok(Ok(mut stream)) => {
                 stream.get_mut().0.reader_mut().set_limit(u64::MAX);
                 return Some(Connection::with_tls(stream, remote));
@@ -92,34 +112,48 @@ impl AcceptedConnection {
     }
 }
 
-/// Does the server's part of a handshake.
+/// Does the server's part of a handshake with a client at `address`.
 ///
 /// Most of the CPU time goes into signatures: the server makes one, and verifies those of the client's certificates. So
-/// before each step, the handshake acquires one of the `cpu_permits` of its address and yields to the runtime. Only a
-/// few handshakes of one address then run before other tasks do, and a flood delays mainly its own address.
+/// before each step, the handshake takes a turn of `cpu` and yields to the runtime. Only a few handshakes then run
+/// before other tasks do.
 async fn accept(
     tcp: Metered,
     tls: Arc<ServerConfig>,
-    cpu_permits: &Semaphore,
+    (cpu, address): (&Cpu, IpAddr),
     tell: impl Fn(Displaceable),
 ) -> io::Result<TlsStream<Metered>> {
-    let hello = LazyConfigAcceptor::new(Acceptor::default(), tcp).await?;
-    let mut rest = pin!(async {
-        // `into_stream` already makes the server's signature, so it too must run under a CPU permit.
-        let signed = hello.into_stream(tls);
-        signed.await
-    });
-    loop {
-        tell(Displaceable::ForFairness);
-        let cpu_permit = cpu_permits.acquire().await;
+    let mut hello = LazyConfigAcceptor::new(Acceptor::default(), tcp).await?;
+    tell(Displaceable::ForFairness);
+    let first_turn = async {
+        let turn = cpu.new.take(address).await;
         yield_now().await;
+        turn
+    };
+    let mut turn = tokio::select! {
+        biased;
+        () = until_closed(hello.io.reader_mut().get_mut()) => return Err(io::ErrorKind::UnexpectedEof.into()),
+        turn = first_turn => turn,
+    };
+    let mut rest = pin!(hello.into_stream(tls));
+    loop {
         let polled = poll!(&mut rest);
-        drop(cpu_permit);
+        drop(turn);
         tell(Displaceable::Always);
         if let Poll::Ready(done) = polled {
             return done;
         }
         // The client's next message wakes this task.
         pending!();
+        tell(Displaceable::ForFairness);
+        turn = cpu.begun.take(address).await;
+        yield_now().await;
+    }
+}
+
+/// Returns when the client has closed the connection. Never returns if unread bytes hide that.
+async fn until_closed(tcp: &mut OwnedReadHalf) {
+    if matches!(tcp.peek(&mut [0]).await, Ok(1..)) {
+        std::future::pending::<()>().await;
     }
 }

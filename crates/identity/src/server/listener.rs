@@ -2,27 +2,22 @@
 
 use std::future::poll_fn;
 use std::io;
-use std::net::IpAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use client_limits::KeyedSemaphores;
 use rustls::ServerConfig;
 use tokio::net::TcpListener;
 use tokio::time::{Instant, Sleep, sleep};
 
 use super::counters::Counters;
-use super::handshake::AcceptedConnection;
+use super::handshake::{AcceptedConnection, Cpu};
 use super::refused::Refused;
 
 /// Default timeout of a handshake. One normally takes milliseconds, but if all sidecars reconnect at once, their
-/// handshakes queue up. A sidecar itself gives up after 20 s.
+/// handshakes queue up. A sidecar itself gives up after 20 s, and daprd 1.19 at the scheduler after 5 s.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(20);
-/// Max number of handshakes from one IP address that may do a step of CPU work before other tasks get to run. With a
-/// lower value, a crowd of honest clients would wait too long.
-const CPU_PERMITS: usize = 16;
 /// Backoff after `accept` failed for a reason other than a broken connection, such as a lack of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
@@ -31,9 +26,7 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 pub struct Listener {
     pub(super) tcp: TcpListener,
     tls: Option<Arc<ServerConfig>>,
-    /// A semaphore with `CPU_PERMITS` for each client address, so that one address cannot monopolize the CPU with
-    /// handshakes.
-    cpu_permits: Arc<KeyedSemaphores<IpAddr>>,
+    cpu: Cpu,
     pause: Option<Pin<Box<Sleep>>>,
     refused: Refused,
     pub(super) handshake_limit: Duration,
@@ -43,15 +36,14 @@ pub struct Listener {
 impl Listener {
     /// Accepts connections from `tcp`. If `tls` is `None`, they are in plaintext.
     pub fn new(tcp: TcpListener, tls: Option<Arc<ServerConfig>>) -> Self {
-        let (cpu_permits, counters) = (Arc::new(KeyedSemaphores::new(CPU_PERMITS)), Arc::default());
         Self {
             tcp,
             tls,
-            cpu_permits,
+            cpu: Cpu::new(),
             pause: None,
             refused: Refused::new(),
             handshake_limit: HANDSHAKE_TIMEOUT,
-            counters,
+            counters: Arc::default(),
         }
     }
 
@@ -77,13 +69,12 @@ impl Listener {
                     if let Err(error) = tcp.set_nodelay(true) {
                         tracing::debug!(%error, %remote, "TCP_NODELAY cannot be set");
                     }
-                    let (tls, cpu_permits, counters) =
-                        (self.tls.clone(), Arc::clone(&self.cpu_permits), self.counters.clone());
+                    let (tls, cpu, counters) = (self.tls.clone(), self.cpu.clone(), self.counters.clone());
                     return Poll::Ready(AcceptedConnection {
                         tcp,
                         remote,
                         tls,
-                        cpu_permits,
+                        cpu,
                         deadline: Instant::now() + self.handshake_limit,
                         counters,
                     });

@@ -1,6 +1,6 @@
 //! What clients can cost a server in their handshakes.
 
-use std::net::SocketAddr;
+use std::net::{Shutdown, SocketAddr};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -8,6 +8,7 @@ use std::time::Duration;
 use client_limits::{Bounds, Displaceable};
 use identity::server::{Incoming, Listener};
 use identity::{PeerRule, tls};
+use rustix::net::{AddressFamily, SocketType};
 use rustls::crypto::CryptoProvider;
 use rustls::crypto::aws_lc_rs::kx_group;
 use rustls::server::{ClientHello, ResolvesServerCert};
@@ -153,6 +154,43 @@ async fn other_tasks_run_after_a_few_signatures_for_one_address() {
     let clients = (0..HANDSHAKES).map(|_| negotiated(addr, &ca, &[b"h2"]));
     timeout(DEADLINE, futures::future::try_join_all(clients)).await.unwrap().unwrap();
     recorded.assert_few_at_once(HANDSHAKES).await;
+}
+
+#[tokio::test]
+async fn other_tasks_run_after_a_few_signatures_for_many_addresses() {
+    let (ca, mut tasks) = (Ca::new("a"), JoinSet::new());
+    let tls = server_of(&ca, PeerRule::AnySpiffeId);
+    let (addr, recorded) = Recorded::serve(&mut tasks, &tls).await;
+    let _clients: Vec<_> = (1..=HANDSHAKES).map(|number| say_hello(number, addr, &ca, &tls)).collect();
+    recorded.assert_few_at_once(HANDSHAKES).await;
+}
+
+#[tokio::test]
+async fn nothing_is_signed_for_a_client_that_has_left() {
+    let (ca, mut tasks) = (Ca::new("a"), JoinSet::new());
+    let tls = server_of(&ca, PeerRule::AnySpiffeId);
+    let (addr, recorded) = Recorded::serve(&mut tasks, &tls).await;
+    let left: Vec<_> = (1..=HANDSHAKES).map(|number| say_hello(number, addr, &ca, &tls)).collect();
+    for tcp in &left {
+        tcp.shutdown(Shutdown::Write).unwrap();
+    }
+    for tcp in left {
+        let mut answer = Vec::new();
+        timeout(DEADLINE, TcpStream::from_std(tcp).unwrap().read_to_end(&mut answer)).await.unwrap().unwrap();
+        assert!(answer.is_empty());
+    }
+    assert!(recorded.turns.lock().unwrap().is_empty());
+}
+
+/// Sends a ClientHello from the loopback address with this `number`, without giving the server a turn of the runtime.
+fn say_hello(number: usize, addr: SocketAddr, ca: &Ca, server: &Arc<ServerConfig>) -> std::net::TcpStream {
+    let socket = rustix::net::socket(AddressFamily::INET, SocketType::STREAM, None).unwrap();
+    rustix::net::bind(&socket, &SocketAddr::from(([127, 1, 0, number.try_into().unwrap()], 0))).unwrap();
+    rustix::net::connect(&socket, &addr).unwrap();
+    let mut tcp = std::net::TcpStream::from(socket);
+    std::io::Write::write_all(&mut tcp, &two_hellos(ca, server)[0]).unwrap();
+    tcp.set_nonblocking(true).unwrap();
+    tcp
 }
 
 /// Both ClientHellos of a client whose first key share is for a group that `server` does not support.
