@@ -24,7 +24,6 @@ use tokio::task::JoinError;
 use tokio::time::Instant;
 use tonic::Status as Refusal;
 
-use crate::MAX_RECORD;
 use crate::election::liveness::Liveness;
 use crate::election::write_gate::WriteGate;
 use crate::log::store::{Origin, Store};
@@ -35,6 +34,7 @@ use crate::state_machine::{Checkpoints, Raft};
 use crate::transport::network::Peers;
 use crate::transport::service::PeerService;
 use crate::types::{ClusterId, Contact, Member, Metrics, NodeId, Record, Types};
+use crate::{MAX_RECORD, VOTER_LEASE};
 
 /// Why a record was not committed.
 #[derive(Debug, thiserror::Error)]
@@ -186,6 +186,11 @@ impl Node {
     /// Returns all members, both voters and learners.
     pub fn members(&self) -> BTreeMap<NodeId, Member> {
         self.metrics().membership_config.nodes().map(|(id, member)| (*id, member.clone())).collect()
+    }
+
+    /// The members that have answered this node as their leader just now.
+    pub fn followers(&self) -> BTreeSet<NodeId> {
+        self.liveness().followers(self.liveness().now().saturating_sub(VOTER_LEASE))
     }
 
     pub(crate) fn voters(&self) -> BTreeMap<NodeId, Member> {

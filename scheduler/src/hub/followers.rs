@@ -92,6 +92,10 @@ impl Followers {
         self.connected.clear();
     }
 
+    pub fn contains(&self, replica: u64) -> bool {
+        self.connected.contains_key(&replica)
+    }
+
     /// Whether `connection` is the follower's current connection, and not a closed or replaced one.
     pub fn is_current(&self, replica: u64, connection: u64) -> bool {
         self.connected.get(&replica).is_some_and(|follower| follower.connection == connection)
