@@ -9,6 +9,7 @@
 //! | `daprd` | compares a simulated sidecar with a real one |
 //! | `audit` | counts requests to the API server |
 //! | `run` | one measurement of one side |
+//! | `storm` | a restart of schedulers that have little CPU time |
 //! | `rows`, `picture` | the tables; memory against sidecars as SVG |
 
 mod audit;
@@ -24,6 +25,7 @@ mod reviews;
 mod rows;
 mod run;
 mod sidecar;
+pub mod storm;
 
 use std::collections::BTreeSet;
 use std::ops::Range;

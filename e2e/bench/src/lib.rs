@@ -63,6 +63,8 @@ pub enum Subject {
     Sentry(sentry::Options),
     /// Measure all five services with thousands of sidecars: memory, idle CPU time, a cold start, restarts.
     Fleet(fleet::Options),
+    /// Restart three schedulers with little CPU time, and measure until all sidecars are back.
+    Storm(fleet::storm::Options),
     /// Run the simulated sidecars that `fleet` asks for on the standard input.
     #[command(hide = true)]
     FleetLoad,
@@ -76,6 +78,7 @@ pub fn run(bench: &Bench) -> Result<()> {
         Subject::Scheduler(options) => scheduler::run(comparison, options),
         Subject::Sentry(options) => sentry::run(comparison, options),
         Subject::Fleet(options) => fleet::run(comparison, options),
+        Subject::Storm(options) => fleet::storm::run(comparison, options),
         Subject::FleetLoad => fleet::run_load(),
     }
 }

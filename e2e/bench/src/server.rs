@@ -172,7 +172,11 @@ impl Server {
 
     /// Sends SIGTERM to the process, which must still run.
     pub fn terminate(&self) -> Result<()> {
-        kill_process(Pid::from_child(&self.child), Signal::TERM).context("stop a service")
+        self.signal(Signal::TERM)
+    }
+
+    pub fn signal(&self, signal: Signal) -> Result<()> {
+        kill_process(Pid::from_child(&self.child), signal).with_context(|| format!("send {signal:?} to a service"))
     }
 
     /// Whether the process has ended.
@@ -242,9 +246,14 @@ impl Server {
         usage.with_context(|| format!("parse {}/stat and status", folder.display()))
     }
 
+    /// The output since the last start.
+    pub fn log(&self) -> String {
+        String::from_utf8_lossy(&fs::read(self.path(LOG)).unwrap_or_default()).into_owned()
+    }
+
     pub fn log_tail(&self) -> String {
-        let text = fs::read(self.path(LOG)).unwrap_or_default();
-        String::from_utf8_lossy(&text[text.len().saturating_sub(TAIL)..]).into_owned()
+        let text = self.log();
+        text[text.ceil_char_boundary(text.len().saturating_sub(TAIL))..].to_owned()
     }
 }
 

@@ -2,6 +2,7 @@
 //! calls and one for each stream of jobs.
 
 use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::rc::Rc;
@@ -20,7 +21,7 @@ use rustls::ClientConfig;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 
-use super::pod::{Need, Pod, Served};
+use super::pod::{Need, Patience, Pod, Served};
 use super::resources::USER_AGENT;
 use crate::grpc::{self, Answers};
 use crate::scheduler::sidecar::request;
@@ -33,28 +34,31 @@ pub struct Jobs {
     pod: Pod,
     tls: Arc<ClientConfig>,
     streams: usize,
+    patience: Patience,
     delivered: Notify,
 }
 
 impl Jobs {
-    pub fn new(pod: Pod, tls: Arc<ClientConfig>, streams: usize) -> Rc<Self> {
-        Rc::new(Self { pod, tls, streams, delivered: Notify::new() })
+    pub fn new(pod: Pod, tls: Arc<ClientConfig>, streams: usize, patience: Patience) -> Rc<Self> {
+        Rc::new(Self { pod, tls, streams, patience, delivered: Notify::new() })
     }
 
-    /// Like daprd, requests the list anew when it changes, and replaces all other connections with each answer.
+    /// Like daprd 1.19.3, replaces all other connections only when a list has other addresses than the one before.
     pub async fn follow_hosts(self: Rc<Self>, schedulers: Vec<SocketAddr>) -> Infallible {
-        let connections = RefCell::new(JoinSet::new());
+        let connected = RefCell::new((BTreeSet::new(), JoinSet::new()));
         let follow = async |mut requests| {
             let (response, mut body) = grpc::call(&mut requests, WATCH_HOSTS, &[USER_AGENT]).await?;
             body.send_data(grpc::frame(&WatchHostsRequest {}), true)?;
             let mut lists = Answers::of(response, usize::MAX).await?;
-            let list = WatchHostsResponse::decode(lists.next().await?.context("there is no list of replicas")?)?;
-            connections.replace(self.connect(&list)?);
-            lists.next().await
+            loop {
+                let list = WatchHostsResponse::decode(lists.next().await?.context("the stream of lists has ended")?)?;
+                let addresses = list.hosts.iter().map(|host| host.address.clone()).collect();
+                if connected.borrow().0 != addresses {
+                    connected.replace((addresses, self.connect(&list)?));
+                }
+            }
         };
-        loop {
-            self.pod.persist(&schedulers, &self.tls, &follow).await;
-        }
+        self.pod.persist(&schedulers, &self.tls, self.patience, follow).await
     }
 
     fn connect(self: &Rc<Self>, list: &WatchHostsResponse) -> Result<JoinSet<Infallible>> {
@@ -68,7 +72,7 @@ impl Jobs {
                         let _served = Served::new(Need::Connection);
                         if is_stream { jobs.answer(requests).await } else { jobs.call(requests, schedules).await }
                     };
-                    jobs.pod.persist(&[replica], &jobs.tls, converse).await
+                    jobs.pod.persist(&[replica], &jobs.tls, jobs.patience, converse).await
                 });
             }
         }

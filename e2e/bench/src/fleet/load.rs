@@ -15,7 +15,7 @@ use tokio::task::LocalSet;
 
 use super::control_plane::Schedulers;
 use super::pod::{Addresses, Need, Pod, Tally, tally};
-use super::sidecar;
+use super::sidecar::{self, Dialling};
 use crate::load::{allow_files, load_runtime};
 use crate::tls;
 
@@ -32,6 +32,7 @@ struct Plan {
     pods: Vec<Pod>,
     addresses: Addresses,
     job_streams: usize,
+    dialling: Dialling,
 }
 
 /// Stops its sidecars when dropped.
@@ -43,6 +44,10 @@ pub struct Load {
 
 impl Load {
     pub fn start(pods: &[Pod], addresses: &Addresses, schedulers: Schedulers) -> Result<Self> {
+        Self::dialling(pods, addresses, schedulers, Dialling::DEFAULT)
+    }
+
+    pub fn dialling(pods: &[Pod], addresses: &Addresses, schedulers: Schedulers, dialling: Dialling) -> Result<Self> {
         let (connections, job_streams) = (schedulers.connections(), schedulers.job_streams);
         let mut load = Self { processes: Vec::new(), complete: [pods.len(); 4] };
         load.complete[Need::Connection as usize] *= connections;
@@ -50,7 +55,7 @@ impl Load {
             let mut command = Command::new(std::env::current_exe()?);
             command.args(["bench", "fleet-load"]).env(tls::ANCHORS_VARIABLE, tls::anchors());
             let mut process = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().context("start the load")?;
-            let plan = Plan { pods: part.to_vec(), addresses: addresses.clone(), job_streams };
+            let plan = Plan { pods: part.to_vec(), addresses: addresses.clone(), job_streams, dialling };
             tell(&mut process, &serde_json::to_string(&plan)?)?;
             load.processes.push(process);
         }
@@ -116,7 +121,8 @@ pub fn run_load() -> Result<()> {
         exit(0)
     });
     LocalSet::new().block_on(&load_runtime()?, async {
-        plan.pods.into_iter().try_for_each(|pod| sidecar::start(pod, &plan.addresses, plan.job_streams))?;
+        let Plan { pods, addresses, job_streams, dialling } = plan;
+        pods.into_iter().try_for_each(|pod| sidecar::start(pod, &addresses, job_streams, dialling))?;
         std::future::pending().await
     })
 }

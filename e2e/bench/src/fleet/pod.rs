@@ -4,28 +4,53 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use bytes::Bytes;
 use h2::client::SendRequest;
 use rustls::ClientConfig;
 use serde::{Deserialize, Serialize};
+use tokio::io::AsyncBufReadExt as _;
 use tokio::sync::Semaphore;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use crate::minimal_cluster::Cluster;
 use crate::{grpc, pods, tls};
 
 pub const PER_NAMESPACE: usize = 50;
-/// Handshakes of one process at a time. With more, its thread would answer PINGs too late, which real sidecars on their
-/// own cores do not.
+/// Handshakes of one process at a time, if its sidecars [take turns](Patience::takes_turns).
 static HANDSHAKES: Semaphore = Semaphore::const_new(64);
 static TALLY: Mutex<Tally> = Mutex::new(Tally { served: [0; 4], failures: 0, last_failure: String::new() });
-/// gRPC's pause after the first failed attempt to connect, its growth, and its limit.
-const FIRST_BACKOFF: Duration = Duration::from_secs(1);
+/// The factor by which gRPC's pause grows with each failed attempt to connect.
 const BACKOFF_FACTOR: f64 = 1.6;
-const MAX_BACKOFF: Duration = Duration::from_mins(2);
 /// daprd's pause after a stream has ended.
 const STREAM_PAUSE: Duration = Duration::from_millis(500);
+
+/// How a sidecar attempts to connect to one service.
+#[derive(Debug, Clone, Copy)]
+pub struct Patience {
+    /// Time limit of one attempt, which ends with the server's first frame of HTTP/2.
+    pub limit: Duration,
+    /// The pause after the first failed attempt, and the longest one.
+    pub pauses: (Duration, Duration),
+    /// Whether only some sidecars of a process connect at a time. A process that shares its core with the services would
+    /// otherwise answer PINGs too late, which real sidecars on their own cores do not.
+    pub takes_turns: bool,
+}
+
+impl Patience {
+    /// The defaults of gRPC.
+    pub const GRPC: Self = Self {
+        limit: Duration::from_secs(20),
+        pauses: (Duration::from_secs(1), Duration::from_mins(2)),
+        takes_turns: true,
+    };
+    /// What daprd 1.19.3 sets for the scheduler.
+    pub const AT_SCHEDULER: Self = Self {
+        limit: Duration::from_secs(5),
+        pauses: (Duration::from_millis(500), Duration::from_secs(3)),
+        ..Self::GRPC
+    };
+}
 
 /// Each is the only pod of its app.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -104,21 +129,27 @@ impl Pod {
         &self,
         servers: &[SocketAddr],
         tls: &Arc<ClientConfig>,
+        Patience { limit, pauses: (first, longest), takes_turns }: Patience,
         conversation: impl AsyncFn(SendRequest<Bytes>) -> Result<T>,
     ) -> T {
-        let (mut backoff, mut position) = (FIRST_BACKOFF, rand::random_range(..servers.len()));
+        let (mut backoff, mut position) = (first, rand::random_range(..servers.len()));
         loop {
             position = (position + 1) % servers.len();
             let server = servers[position];
-            let turn = HANDSHAKES.acquire().await;
-            let dialled = Box::pin(pods::dial_tls(self.number, server, Arc::clone(tls))).await;
+            let turn = if takes_turns { Some(HANDSHAKES.acquire().await) } else { None };
+            let dial = async {
+                let mut io = pods::dial_tls(self.number, server, Arc::clone(tls)).await?;
+                io.fill_buf().await?;
+                anyhow::Ok(io)
+            };
+            let dialled = Box::pin(timeout(limit, dial)).await.context("connecting timed out").flatten();
             drop(turn);
             let (error, pause, next) = match dialled {
                 Ok(io) => match Box::pin(grpc::talk(io, |requests| conversation(requests))).await {
                     Ok(outcome) => return outcome,
-                    Err(error) => (error, STREAM_PAUSE, FIRST_BACKOFF),
+                    Err(error) => (error, STREAM_PAUSE, first),
                 },
-                Err(error) => (error, backoff, backoff.mul_f64(BACKOFF_FACTOR).min(MAX_BACKOFF)),
+                Err(error) => (error, backoff, backoff.mul_f64(BACKOFF_FACTOR).min(longest)),
             };
             backoff = next;
             tally().failures += 1;

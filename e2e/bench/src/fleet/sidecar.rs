@@ -13,11 +13,12 @@ use h2::client::SendRequest;
 use prost::Message as _;
 use proto::sentry::v1::SignCertificateResponse;
 use rustls::ClientConfig;
+use serde::{Deserialize, Serialize};
 use tokio::task::spawn_local;
 use tokio::time::{sleep, timeout};
 
 use super::jobs::Jobs;
-use super::pod::{Addresses, Need, PER_NAMESPACE, Pod, Served};
+use super::pod::{Addresses, Need, PER_NAMESPACE, Patience, Pod, Served};
 use super::resources::{Phase, USER_AGENT, list, open_streams};
 use crate::placement::protocol::Protocol;
 use crate::placement::sidecar::{Arrivals, Sidecars, Unlocked};
@@ -29,12 +30,27 @@ const POLLED: [&str; 4] = ["ListComponents", "ListSubscriptionsV2", "ListMCPServ
 const LISTED_ONCE: [&str; 2] = ["ListResiliency", "ListHTTPEndpoints"];
 const POLL_INTERVAL: Duration = Duration::from_mins(1);
 
+/// How the sidecars connect to the schedulers.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub struct Dialling {
+    /// Time limit of one attempt.
+    pub scheduler_limit: Duration,
+    /// See [`Patience::takes_turns`].
+    pub takes_turns: bool,
+}
+
+impl Dialling {
+    pub const DEFAULT: Self = Self { scheduler_limit: Patience::AT_SCHEDULER.limit, takes_turns: true };
+}
+
 /// Its tasks end with the process.
-pub fn start(pod: Pod, addresses: &Addresses, job_streams: usize) -> Result<()> {
+pub fn start(pod: Pod, addresses: &Addresses, job_streams: usize, dialling: Dialling) -> Result<()> {
+    let Dialling { scheduler_limit: limit, takes_turns } = dialling;
+    let patience = Patience { limit, takes_turns, ..Patience::AT_SCHEDULER };
     let tls = tls::with_identity(&pod.identity)?;
     spawn_local(watch_resources(pod.clone(), addresses.operator, Arc::clone(&tls)));
     spawn_local(host_actors(pod.clone(), addresses.placement, Arc::clone(&tls)));
-    spawn_local(Jobs::new(pod, tls, job_streams).follow_hosts(addresses.schedulers.clone()));
+    spawn_local(Jobs::new(pod, tls, job_streams, patience).follow_hosts(addresses.schedulers.clone()));
     Ok(())
 }
 
@@ -43,7 +59,8 @@ pub async fn certify(pod: &Pod, sentry: SocketAddr) -> Result<()> {
     let sign = async |mut requests| {
         timeout(REQUEST_LIMIT, grpc::unary(&mut requests, METHOD, &[USER_AGENT], &request)).await?
     };
-    let signed = SignCertificateResponse::decode(pod.persist(&[sentry], &tls::anonymous()?, sign).await)?;
+    let signed =
+        SignCertificateResponse::decode(pod.persist(&[sentry], &tls::anonymous()?, Patience::GRPC, sign).await)?;
     ensure!(!signed.workload_certificate.is_empty(), "sentry's answer has no certificate");
     Ok(())
 }
@@ -54,7 +71,7 @@ async fn watch_resources(pod: Pod, operator: SocketAddr, tls: Arc<ClientConfig>)
         let streams = open_streams(&mut requests, &pod.namespace).await?;
         Ok(tokio::try_join!(streams, poll(requests, &pod.namespace, &phase))?.0)
     };
-    pod.persist(&[operator], &tls, watch).await
+    pod.persist(&[operator], &tls, Patience::GRPC, watch).await
 }
 
 async fn poll(mut requests: SendRequest<Bytes>, namespace: &str, phase: &Cell<Phase>) -> Result<Infallible> {
@@ -84,5 +101,5 @@ async fn host_actors(pod: Pod, placement: SocketAddr, tls: Arc<ClientConfig>) ->
         };
         host.converse(pod.number, requests, observe).await
     };
-    pod.persist(&[placement], &tls, report).await
+    pod.persist(&[placement], &tls, Patience::GRPC, report).await
 }
