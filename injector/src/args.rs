@@ -16,6 +16,7 @@ use runtime::args::{CapacityArgs, HealthArgs, KubeArgs, LogArgs, MetricsArgs};
 
 use crate::core::Advice;
 use crate::core::allowed_users::{AccountPattern, PatternError};
+use crate::core::annotations::parse_release;
 use crate::core::installation::{Actors, Installation, NativeSidecars, PullPolicy, Security};
 use crate::core::parse::is_truthy_or_empty;
 use crate::core::value_type::ValueType;
@@ -45,6 +46,10 @@ pub struct Args {
     /// Tell sidecars the address of the scheduler.
     #[arg(long, default_value_t = true)]
     pub scheduler_enabled: bool,
+    /// The oldest daprd that is told to open one job stream to each replica of the scheduler, instead of three. A
+    /// sidecar before 1.16.5 may exit if it is.
+    #[arg(long, value_name = "VERSION", value_parser = release)]
+    pub one_job_stream_since: Option<[u32; 3]>,
     /// Start native sidecars before the pod's init containers, which then can use them, instead of after them.
     #[arg(long)]
     pub native_sidecar_first: bool,
@@ -204,6 +209,7 @@ fn installation(
         max_lease: Some(args.max_lease_duration).filter(|max| max.to_std().is_some_and(|max| !max.is_zero())),
         reminders: None,
         scheduler: args.scheduler_enabled,
+        one_job_stream_since: args.one_job_stream_since,
         security: security(environment)?,
         downward_apis: flag("ENABLE_K8S_DOWNWARD_APIS"),
         native_sidecars: native_sidecars(&environment.get("NATIVE_SIDECAR_ENABLED").unwrap_or_default(), warnings),
@@ -227,6 +233,10 @@ fn installation(
     installation.actors = actors(environment, &installation)?;
     installation.reminders = reminders(environment, &installation)?;
     Ok(installation)
+}
+
+fn release(found: &str) -> Result<[u32; 3], &'static str> {
+    parse_release(found).ok_or("allowed is a version such as 1.16.5")
 }
 
 fn native_sidecars(found: &str, warnings: &mut Vec<String>) -> NativeSidecars {

@@ -35,6 +35,7 @@ Neither .Values nor the values of a parent chart are changed.
 {{- if not .Values.valuesVersion }}{{ include "dapr.resolveOldDefaults" (dict "v" $v "defaults" $index.defaults) }}{{ end -}}
 {{- include "dapr.resolvePlacement" (dict "namespace" .Release.Namespace "v" $v) -}}
 {{- include "dapr.resolveScheduler" $v -}}
+{{- include "dapr.resolveJobStreams" $v -}}
 {{- include "dapr.resolveDnsSuffix" $v.global -}}
 {{- include "dapr.resolveNamespaces" (dict "rbac" $v.global.rbac "own" .Release.Namespace) -}}
 {{- include "dapr.resolveHardened" $v -}}
@@ -308,6 +309,19 @@ An upgrade keeps the number that runs, because more replicas form a new cluster,
 {{- end -}}
 {{- if kindIs "invalid" .replicas }}{{ $_ := set . "replicas" 3 }}{{ end -}}
 {{- if not .implementation }}{{ $_ := set . "implementation" (ternary "rust" "upstream" (eq (include "dapr.externalEtcd" .) "")) }}{{ end -}}
+{{- end -}}
+{{- end -}}
+
+{{/*
+Sets the injector's `oneJobStreamSince`, the oldest daprd that gets one job stream for each replica of our scheduler.
+1.16.5 has the flag for that. Before 1.19.3, daprd reopens a broken stream only when its running jobs have ended, so such
+a sidecar keeps three streams if it would otherwise have only one in all.
+*/}}
+{{- define "dapr.resolveJobStreams" -}}
+{{- $scheduler := .dapr_scheduler -}}
+{{- if eq $scheduler.implementation "rust" -}}
+{{- $usesOne := or $scheduler.oneReplicaPerSidecar (lt (int $scheduler.replicas) 2) -}}
+{{- $_ := set .dapr_sidecar_injector "oneJobStreamSince" (ternary "1.19.3" "1.16.5" $usesOne) -}}
 {{- end -}}
 {{- end -}}
 

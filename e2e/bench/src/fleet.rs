@@ -60,8 +60,8 @@ pub struct Options {
     /// Numbers of sidecars, separated by commas. Each namespace has 50.
     #[arg(long, value_name = "COUNTS", value_delimiter = ',', default_value = "0,100,1000,3000")]
     pub sidecars: Vec<usize>,
-    /// Streams of a sidecar to each scheduler, as daprd's --scheduler-job-streams.
-    #[arg(long, value_name = "COUNT", default_value_t = STREAMS)]
+    /// Streams of a sidecar to each of our schedulers, as daprd's --scheduler-job-streams. Upstream's always get 3.
+    #[arg(long, value_name = "COUNT", default_value_t = 1)]
     pub job_streams: usize,
     /// For how long the idle control plane is measured.
     #[arg(long, value_name = "SECONDS", default_value_t = 20, value_parser = clap::value_parser!(u64).range(1..))]
@@ -86,7 +86,7 @@ pub fn run(comparison: &Comparison, options: &Options) -> Result<()> {
     for size in &sizes {
         ensure!(size % PER_NAMESPACE == 0, "--sidecars has {size}, allowed are multiples of {PER_NAMESPACE}");
         // Those of a scheduler.
-        allow_files(size.saturating_mul(job_streams + 2))?;
+        allow_files(size.saturating_mul(job_streams.max(STREAMS) + 2))?;
     }
     let build = if options.ours_only { Programs::build_ours } else { Programs::build };
     let audit = AuditLog::new()?;
@@ -141,7 +141,8 @@ fn measure(report: &mut Report, setup: Setup<'_>, sides: &[Side], repeat: usize,
     let (size, mut turns) = (setup.pods.len(), [0; 2]);
     let runs = report.measure(&format!("{} sidecars, {:?}", grouped(size), setup.schedulers), sides, repeat, |side| {
         turns[side.index()] += 1;
-        setup.measure(side, size > 0 && turns[side.index()] <= restarts)
+        let job_streams = if side == Side::Ours { setup.schedulers.job_streams } else { STREAMS };
+        Setup { schedulers: Schedulers { job_streams, ..setup.schedulers }, ..setup }.measure(side, size > 0 && turns[side.index()] <= restarts)
     });
     report.expect_no("connections lost by idle sidecars", &runs, |run| run.idle.lost);
     runs

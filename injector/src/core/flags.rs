@@ -3,13 +3,18 @@
 //! A flag and its value are normally separate arguments, because the `dapr` CLI searches for a flag and reads the next
 //! argument. Optional flags are added only if they are needed, because older sidecars exit on unknown flags.
 
+use literals::pod::image_tag;
 use rules::sidecar::{HTTP_PORT, PUBLIC_PORT, SOCKETS_PATH};
 
+use super::annotations::parse_release;
 use super::app_id::SidecarAppId;
 use super::context::{Mtls, PodContext};
-use super::installation::Actors;
+use super::installation::{Actors, Installation};
 use super::options::Options;
 use super::pod::Pod;
+
+/// daprd's flag for the number of job streams to each scheduler. Each has its own connection, and the default is 3.
+const JOB_STREAMS: &str = "--scheduler-job-streams";
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CommandLine {
@@ -27,12 +32,26 @@ pub fn command_line(pod: &Pod, app_id: &SidecarAppId, options: &Options<'_>, con
     switches(&mut flags, options, context);
     sizes(&mut flags, options);
     shutdown_and_scheduler(&mut flags, options, context);
+    flags.maybe(JOB_STREAMS, has_one_job_stream(pod, options, context.installation).then_some(1));
     for (key, flag) in &context.installation.annotation_flags {
         // A single argument `flag=value` also works for boolean flags, and keeps the value from being read as another
         // flag.
         flags.0.extend(pod.annotation(key).filter(|value| !value.is_empty()).map(|value| format!("{flag}={value}")));
     }
     CommandLine { binary, flags: flags.0 }
+}
+
+/// Whether the sidecar uses the installation's scheduler, has the flag for the number of streams by the tag of its image,
+/// and has no annotation for that flag.
+fn has_one_job_stream(pod: &Pod, options: &Options<'_>, installation: &Installation) -> bool {
+    let tag = image_tag(options.container.image.unwrap_or(&installation.image));
+    // A tag such as `2024.1` is the number of somebody's own build.
+    let release = tag.and_then(parse_release).filter(|[major, ..]| *major == 1);
+    let is_annotated = |(key, flag): (&String, &String)| flag == JOB_STREAMS && pod.annotation(key).is_some();
+    installation.scheduler
+        && options.control.scheduler_address.is_none()
+        && release.zip(installation.one_job_stream_since).is_some_and(|(release, since)| release >= since)
+        && !installation.annotation_flags.iter().any(is_annotated)
 }
 
 #[derive(Default)]

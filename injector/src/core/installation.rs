@@ -27,6 +27,8 @@ pub struct Installation {
     pub reminders: Option<String>,
     /// Whether sidecars get the address of the scheduler.
     pub scheduler: bool,
+    /// The oldest daprd that gets one job stream for each replica of that scheduler. `None` leaves all with their default.
+    pub one_job_stream_since: Option<[u32; 3]>,
     pub security: Security,
     /// Whether sidecars get their pod's IP address in `DAPR_HOST_IP`.
     pub downward_apis: bool,

@@ -45,6 +45,7 @@ pub struct ChartSettings {
     pub environment: BTreeMap<String, String>,
     pub mtls: bool,
     scheduler: bool,
+    one_job_stream_since: Option<[u32; 3]>,
     native_sidecar_first: bool,
     max_lease_duration: Option<GoDuration>,
     tcp_keepalive: bool,
@@ -104,6 +105,7 @@ impl ChartSettings {
                 .ok(),
             mtls: text("/global/mtls/enabled") != "false",
             scheduler: text("/global/scheduler/enabled") != "false",
+            one_job_stream_since: one_job_stream_since(&all["dapr_scheduler"]),
             native_sidecar_first: text("/dapr_sidecar_injector/nativeSidecarFirst") == "true",
             tcp_keepalive: text("/dapr_sidecar_injector/tcpKeepalive") == "true",
             go_mem_limit: text("/dapr_sidecar_injector/sidecarGoMemLimit") == "true",
@@ -118,6 +120,7 @@ impl ChartSettings {
         let args = Args::parse_from(["injector"]);
         Args {
             scheduler_enabled: self.scheduler,
+            one_job_stream_since: self.one_job_stream_since,
             native_sidecar_first: self.native_sidecar_first,
             max_lease_duration: self.max_lease_duration.unwrap_or(args.max_lease_duration),
             tcp_keepalive: self.tcp_keepalive,
@@ -131,11 +134,21 @@ impl ChartSettings {
     }
 }
 
+/// Mirrors the template `dapr.resolveJobStreams`, which gives the reasons. An external etcd means upstream's scheduler.
+fn one_job_stream_since(scheduler: &Value) -> Option<[u32; 3]> {
+    let etcd = ["Endpoints", "Username", "Password", "PasswordSecret/name"];
+    let text = |path: &str| scheduler.pointer(path).map(plain).filter(|text| text != "[]").unwrap_or_default();
+    let is_external = text("/etcdEmbed") != "true" || etcd.iter().any(|it| !text(&format!("/etcdClient{it}")).is_empty());
+    let is_ours = text("/implementation") == "rust" || text("/implementation").is_empty() && !is_external;
+    let uses_one = text("/oneReplicaPerSidecar") == "true" || matches!(&*text("/replicas"), "0" | "1");
+    is_ours.then_some(if uses_one { [1, 19, 3] } else { [1, 16, 5] })
+}
+
 /// Whether to pass this variable to the injector. Empty values are omitted, and so is a user or group ID of 0, as in
 /// the chart.
 fn is_set(name: &str, value: &str) -> bool {
-    let is_nobody = value == "0" && name.starts_with("SIDECAR_RUN_AS_");
-    !value.is_empty() && !is_nobody
+    let is_root = value == "0" && name.starts_with("SIDECAR_RUN_AS_");
+    !value.is_empty() && !is_root
 }
 
 /// A Helm value as text: a string without quotes, null as empty text, and everything else as JSON.

@@ -10,6 +10,7 @@ mod documentation;
 mod events;
 mod explain;
 mod golden;
+mod job_streams;
 mod keepalive;
 mod large_patches;
 mod lease;

@@ -41,6 +41,10 @@ upstream's image would refuse unknown flags. */}}
 {{- end }}
 - name: DAPRCP_INJECTOR_MAX_LEASE_DURATION
   value: {{ ternary (include "dapr.maxLeaseDuration" $values.global.actors) "0s" $values.global.actors.lease | quote }}
+{{- with $values.oneJobStreamSince }}
+- name: DAPRCP_INJECTOR_ONE_JOB_STREAM_SINCE
+  value: {{ . | quote }}
+{{- end }}
 {{- if $values.tcpKeepalive }}
 - name: DAPRCP_INJECTOR_TCP_KEEPALIVE
   value: "true"

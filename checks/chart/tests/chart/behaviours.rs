@@ -414,6 +414,20 @@ fn native_sidecar_and_scheduler_enabled_reach_the_injector() {
 }
 
 #[test]
+fn sidecars_get_one_job_stream_for_our_scheduler_but_older_ones_never_one_in_all() {
+    for (value, expected) in [
+        ("replicas=3", Some("1.16.5")),
+        ("replicas=1", Some("1.19.3")),
+        ("oneReplicaPerSidecar=true", Some("1.19.3")),
+        ("implementation=upstream", None),
+    ] {
+        let objects = render(&["--set", &format!("dapr_scheduler.{value}")]);
+        let since = variable(container(&objects, "dapr-sidecar-injector"), "DAPRCP_INJECTOR_ONE_JOB_STREAM_SINCE");
+        assert_eq!(since, expected, "{value}");
+    }
+}
+
+#[test]
 fn short_keepalives_and_the_memory_limit_of_go_are_off_unless_they_are_asked_for() {
     let both = ["--set", "dapr_sidecar_injector.tcpKeepalive=true,dapr_sidecar_injector.sidecarGoMemLimit=true"];
     for (flags, expected) in [(&[][..], None), (&both, Some("true"))] {
