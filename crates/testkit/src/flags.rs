@@ -28,13 +28,14 @@ pub fn assert_go_spellings(command: &Command, parse: impl Fn(&[&str]) -> Result<
     }
 }
 
-/// A valid value for the flag: its default, or else an address or `1`, depending on the name of its value.
+/// A valid value for the flag: its default, or else an address, a version or `1`, depending on the name of its value.
 fn sample(arg: &Arg) -> String {
     match arg.get_default_values() {
         [value, ..] => value.to_str().expect("defaults are text").to_owned(),
         [] => match arg.get_value_names() {
             Some([name]) if name.as_str() == "IP" => "::1".to_owned(),
             Some([name]) if name.as_str() == "HOST:PORT" => "localhost:1".to_owned(),
+            Some([name]) if name.as_str() == "VERSION" => "1.2.3".to_owned(),
             _ => "1".to_owned(),
         },
     }

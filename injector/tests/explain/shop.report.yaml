@@ -1,6 +1,6 @@
 ---
 # Deployment shop/cart: gets a sidecar
-# /daprd --dapr-http-port 3500 --dapr-grpc-port 50001 --dapr-internal-grpc-port 50002 --dapr-listen-addresses '[::1],127.0.0.1' --dapr-public-port 3501 --app-id cart --app-protocol http --log-level info --dapr-graceful-shutdown-seconds -1 --mode kubernetes --control-plane-address dapr-api.dapr-system.svc.cluster.local:443 --sentry-address dapr-sentry.dapr-system.svc.cluster.local:443 --app-port 8080 --enable-metrics --metrics-port 9090 --placement-host-address dapr-placement-server-api.dapr-system.svc.cluster.local:50005 --enable-mtls --scheduler-host-address dapr-scheduler-server-a.dapr-system.svc.cluster.local:443
+# /daprd --dapr-http-port 3500 --dapr-grpc-port 50001 --dapr-internal-grpc-port 50002 --dapr-listen-addresses '[::1],127.0.0.1' --dapr-public-port 3501 --app-id cart --app-protocol http --log-level info --dapr-graceful-shutdown-seconds -1 --mode kubernetes --control-plane-address dapr-api.dapr-system.svc.cluster.local:443 --sentry-address dapr-sentry.dapr-system.svc.cluster.local:443 --app-port 8080 --enable-metrics --metrics-port 9090 --placement-host-address dapr-placement-server-api.dapr-system.svc.cluster.local:50005 --enable-mtls --scheduler-host-address dapr-scheduler-server-a.dapr-system.svc.cluster.local:443 --scheduler-job-streams 1
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -76,6 +76,8 @@ spec:
         - --enable-mtls
         - --scheduler-host-address
         - dapr-scheduler-server-a.dapr-system.svc.cluster.local:443
+        - --scheduler-job-streams
+        - '1'
         env:
         - name: NAMESPACE
           value: shop
@@ -144,7 +146,7 @@ spec:
         name: dapr-components-unix-domain-socket
 ---
 # StatefulSet default/orders: gets a sidecar
-# /daprd --dapr-http-port 3500 --dapr-grpc-port 50001 --dapr-internal-grpc-port 50002 --dapr-listen-addresses '[::1],127.0.0.1' --dapr-public-port 3501 --app-id orders-0 --app-protocol http --log-level info --dapr-graceful-shutdown-seconds -1 --mode kubernetes --control-plane-address dapr-api.dapr-system.svc.cluster.local:443 --sentry-address dapr-sentry.dapr-system.svc.cluster.local:443 --enable-metrics --metrics-port 9090 --placement-host-address dapr-placement-server-api.dapr-system.svc.cluster.local:50005 --enable-mtls --scheduler-host-address dapr-scheduler-server-a.dapr-system.svc.cluster.local:443
+# /daprd --dapr-http-port 3500 --dapr-grpc-port 50001 --dapr-internal-grpc-port 50002 --dapr-listen-addresses '[::1],127.0.0.1' --dapr-public-port 3501 --app-id orders-0 --app-protocol http --log-level info --dapr-graceful-shutdown-seconds -1 --mode kubernetes --control-plane-address dapr-api.dapr-system.svc.cluster.local:443 --sentry-address dapr-sentry.dapr-system.svc.cluster.local:443 --enable-metrics --metrics-port 9090 --placement-host-address dapr-placement-server-api.dapr-system.svc.cluster.local:50005 --enable-mtls --scheduler-host-address dapr-scheduler-server-a.dapr-system.svc.cluster.local:443 --scheduler-job-streams 1
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -203,6 +205,8 @@ spec:
         - --enable-mtls
         - --scheduler-host-address
         - dapr-scheduler-server-a.dapr-system.svc.cluster.local:443
+        - --scheduler-job-streams
+        - '1'
         env:
         - name: NAMESPACE
           value: default

@@ -11,7 +11,8 @@ fn streams(flags: &[&str], tag: &str, mut annotations: Value) -> Vec<String> {
     annotations["dapr.io/sidecar-image"] = format!("example.com:5000/daprd{tag}").into();
     let pod = dapr_pod(&annotations, &json!({"containers": [{"name": "app"}]}));
     let patched = patched(&pod, &answered(&config(&chart_env(), flags).unwrap(), &pod, &[]));
-    let words: Vec<_> = patched["spec"]["containers"][1]["args"].as_array().unwrap().iter().flat_map(Value::as_str).collect();
+    let words: Vec<_> =
+        patched["spec"]["containers"][1]["args"].as_array().unwrap().iter().flat_map(Value::as_str).collect();
     let line = words.join(" ");
     line.split("--scheduler-job-streams").skip(1).map(|rest| rest[1..2].to_owned()).collect()
 }

@@ -89,7 +89,8 @@ fn one_value_puts_upstreams_scheduler_in_the_place_of_ours() {
     let (theirs, ours) = (render(&["--set", UPSTREAMS_SCHEDULER]), render(&[]));
     let changed = ours.iter().filter(|(key, object)| theirs.get(key) != Some(object));
     let kinds: Vec<_> = changed.map(|((kind, _, _), _)| kind.as_str()).collect();
-    assert_eq!(kinds, ["Role", "Role", "RoleBinding", "Service", "Service", "StatefulSet"]);
+    // The Deployment is that of the injector, which leaves the sidecars their three job streams.
+    assert_eq!(kinds, ["Deployment", "Role", "Role", "RoleBinding", "Service", "Service", "StatefulSet"]);
     let [ours, theirs] = [&ours, &theirs].map(|objects| container(objects, SCHEDULER));
     assert_eq!(ours["image"], versioned!("localhost/dapr/scheduler:"));
     assert_eq!(theirs["image"], versioned!("ghcr.io/dapr/scheduler:"));

@@ -171,6 +171,9 @@
 - object: Deployment/dapr-sidecar-injector
   path: /spec/template/spec/containers/dapr-sidecar-injector/env/DAPRCP_INJECTOR_ADVICE/*
   why: as the ValidatingWebhookConfiguration
+- object: Deployment/dapr-sidecar-injector
+  path: /spec/template/spec/containers/dapr-sidecar-injector/env/DAPRCP_INJECTOR_ONE_JOB_STREAM_SINCE/*
+  why: this scheduler needs only one job stream from a sidecar to each replica, which saves connections
 - object: Deployment/dapr-operator
   path: /spec/template/spec/containers/dapr-operator/env/DAPRCP_OPERATOR_PLACEMENT_ADDRESS/*
   why: the operator asks placement which sidecars are stranded

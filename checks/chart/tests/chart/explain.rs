@@ -45,6 +45,10 @@ fn explain_assumes_what_the_chart_renders() {
         changed,
         json!({ "global": { "hardened": true, "actors": { "lease": false } } }),
         json!({ "global": { "actors": off, "scheduler": off }, "dapr_sidecar_injector": { "image": { "name": "a/b:1" } } }),
+        json!({ "dapr_scheduler": { "oneReplicaPerSidecar": true } }),
+        json!({ "dapr_scheduler": { "replicas": 1 } }),
+        json!({ "dapr_scheduler": { "implementation": "upstream" } }),
+        json!({ "dapr_scheduler": { "etcdEmbed": false, "etcdClientEndpoints": ["etcd:2379"] } }),
         serde_yaml::from_str(&std::fs::read_to_string(acceptance_values()).unwrap()).unwrap(),
     ] {
         let assumed = injector::explain::assumed_config(vec![values.clone()], "dapr-system").unwrap();
