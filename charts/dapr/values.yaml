@@ -35,9 +35,9 @@ global:
   nodeSelector: {}
   tolerations: []
   rbac:
-    # true: the services have rights in the release's namespace only.
+    # true: the services have RBAC permissions in the release's namespace only.
     namespaced: false
-    # added: the services have rights in these namespaces and the release's only.
+    # added: the services have RBAC permissions in these namespaces and the release's only.
     # Applications in other namespaces are not served.
     namespaces: []
   ha:
@@ -517,7 +517,7 @@ dapr_scheduler:
   namespaceSpaceQuota: ""
   # added: size limit of one job, from 4Mi to 1Gi. Unset: 128Mi.
   # maxJobSize: 128Mi
-  # added: whether a replica with a damaged store is rebuilt from the others by itself.
+  # added: whether a replica with a corrupt store is rebuilt from the others by itself.
   autoRepair: true
   # added: true: the port for metrics tells anybody how many jobs an app has, as an
   # autoscaler needs. No effect on upstream's scheduler.

@@ -197,7 +197,7 @@ async fn upgrade(flags: &Connection, step: Step) -> Result<()> {
     }
     tokio::time::timeout(TIME, leftovers::remove(client, namespace))
         .await
-        .context("the hooks' Jobs and rights may be left")?;
+        .context("the hooks' Jobs and RBAC roles may be left")?;
     write("Kubernetes updates the pods, and no Service is diverted.\n")
 }
 

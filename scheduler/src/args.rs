@@ -93,7 +93,7 @@ pub struct StoreArgs {
     /// Maximum total size of one namespace's jobs, as a Kubernetes quantity.
     #[arg(long, value_name = "QUANTITY", default_value = "9.2E")]
     pub namespace_space_quota: String,
-    /// Replace a damaged store automatically with a copy from the other replicas.
+    /// Replace a corrupt store automatically with a copy from the other replicas.
     #[arg(long, default_value_t = true)]
     pub auto_repair: bool,
     /// Maximum size of one job's data and metadata, as a Kubernetes quantity from 4Mi to 1Gi.

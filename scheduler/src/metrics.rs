@@ -146,7 +146,7 @@ impl Metrics {
         r.register("raft_missing_voters", help, metrics.missing_voters.clone());
         let help = "On the leader, the age of the first committed entry that an answering replica lacks";
         r.register("raft_replication_lag_seconds", help, metrics.lag_seconds.clone());
-        let help = "1 if the jobs of upstream's scheduler cannot be taken over";
+        let help = "1 if the jobs of upstream's scheduler cannot be migrated";
         r.register("takeover_blocked", help, metrics.takeover_blocked.clone());
         r.register("parked_jobs", "Jobs whose schedule cannot be read any more", metrics.parked.clone());
         r.register("store_format", "Format of the store, as this replica knows it", metrics.format.clone());

@@ -1,4 +1,4 @@
-//! Finds damage in the store, and repairs it. `docs/scheduler.md#damage` describes this for users.
+//! Finds damage in the store, and repairs it. `docs/scheduler.md#corruption` describes this for users.
 //!
 //! | module | contents |
 //! |---|---|

@@ -179,7 +179,7 @@ groups:
     for: 3m
     labels: {severity: critical}
     annotations:
-      summary: "The replicas of placement form two clusters, so an actor may run twice."
+      summary: "Split brain: the replicas of placement form two clusters, so an actor may run twice."
       runbook_url: docs/monitoring.md#daprplacementhastwoleaders
   - alert: DaprPlacementReplicaCutOff
     expr: dapr_placement_raft_quorum < 1 or dapr_placement_raft_votes < 1
@@ -265,13 +265,13 @@ groups:
     for: 1m
     labels: {severity: critical}
     annotations:
-      summary: "The jobs of upstream's scheduler cannot be taken over, so no jobs, reminders and workflows run."
+      summary: "The jobs of upstream's scheduler cannot be migrated, so no jobs, reminders and workflows run."
       runbook_url: docs/monitoring.md#daprschedulertakeoverblocked
   - alert: DaprSchedulerTakeoverOmittedJobs
     expr: max(dapr_scheduler_takeover_omitted_jobs) > 0
     labels: {severity: warning}
     annotations:
-      summary: "{{ $value }} jobs of upstream's scheduler could not be taken over, so they are not delivered."
+      summary: "{{ $value }} jobs of upstream's scheduler could not be migrated, so they are not delivered."
       runbook_url: docs/monitoring.md#daprschedulertakeoveromittedjobs
   - alert: DaprSchedulerVotersMissing
     expr: max(dapr_scheduler_raft_missing_voters) > 0
@@ -319,13 +319,13 @@ groups:
     for: 10m
     labels: {severity: critical}
     annotations:
-      summary: "The store of {{ $labels.pod }} is damaged, and has not been repaired. Its log names the file."
+      summary: "The store of {{ $labels.pod }} is corrupt, and has not been repaired. Its log names the file."
       runbook_url: docs/monitoring.md#daprschedulerstoredamaged
   - alert: DaprSchedulerStoreRepaired
     expr: time() - (dapr_scheduler_store_last_repair_timestamp_seconds != 0) < 86400
     labels: {severity: warning}
     annotations:
-      summary: "{{ $labels.pod }} has set a damaged store aside within the last day. Its disk may be failing."
+      summary: "{{ $labels.pod }} has set a corrupt store aside within the last day. Its disk may be failing."
       runbook_url: docs/monitoring.md#daprschedulerstorerepaired
   - alert: DaprSchedulerStoreReplaced
     expr: dapr_scheduler_store_health{state="replaced"} == 1
@@ -344,7 +344,7 @@ groups:
     for: 3m
     labels: {severity: critical}
     annotations:
-      summary: "The replicas of the scheduler form two clusters, each with its own jobs."
+      summary: "Split brain: the replicas of the scheduler form two clusters, each with its own jobs."
       runbook_url: docs/monitoring.md#daprschedulerhastwoleaders
   - alert: DaprSchedulerDiskFails
     expr: dapr_scheduler_store_health{state="unavailable"} == 1

@@ -214,7 +214,7 @@ mod tests {
             (b"\0\0", "there is trailing data"),
         ] {
             let error = read(&with_fields(fields)).expect_err(expected).to_string();
-            assert!(error.starts_with("the backup is damaged") && error.ends_with(expected), "{error}");
+            assert!(error.starts_with("the backup is corrupt") && error.ends_with(expected), "{error}");
         }
     }
 }

@@ -25,7 +25,7 @@ pub enum FileError {
     Newer(u32),
     #[error("the backup is incomplete: it ends after {0} bytes")]
     Truncated(u64),
-    #[error("the backup is damaged within its first {within} bytes: {fault}")]
+    #[error("the backup is corrupt within its first {within} bytes: {fault}")]
     Damaged { within: u64, fault: String },
     #[error(transparent)]
     Io(#[from] io::Error),

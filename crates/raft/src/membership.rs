@@ -1,5 +1,5 @@
 //! Cluster membership: bootstrapping a cluster, joining one, tracking the members' addresses, and removing members that
-//! are gone or have a damaged store. Start reading at `bootstrap`.
+//! are gone or have a corrupt store. Start reading at `bootstrap`.
 
 pub mod addresses;
 pub mod bootstrap;

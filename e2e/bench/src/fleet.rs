@@ -142,7 +142,8 @@ fn measure(report: &mut Report, setup: Setup<'_>, sides: &[Side], repeat: usize,
     let runs = report.measure(&format!("{} sidecars, {:?}", grouped(size), setup.schedulers), sides, repeat, |side| {
         turns[side.index()] += 1;
         let job_streams = if side == Side::Ours { setup.schedulers.job_streams } else { STREAMS };
-        Setup { schedulers: Schedulers { job_streams, ..setup.schedulers }, ..setup }.measure(side, size > 0 && turns[side.index()] <= restarts)
+        Setup { schedulers: Schedulers { job_streams, ..setup.schedulers }, ..setup }
+            .measure(side, size > 0 && turns[side.index()] <= restarts)
     });
     report.expect_no("connections lost by idle sidecars", &runs, |run| run.idle.lost);
     runs

@@ -63,19 +63,19 @@ promises! {
         /// through a Service then takes 20 s, and the next one follows after a second.
         /// The hold of a host with a lease, 60 s, ends within that time.
         STILL_IN_SERVICES = 50_000 + 5_000 + 20_000 + 1_000,
-            "The silent node has a host of actors, or a replica of placement.",
+            "The failed node has a host of actors, or a replica of placement.",
             "Calls of actors wait or fail for";
         /// Outside of this code: a sidecar sends requests there until it has a new list of schedulers. For that it
         /// needs DNS and a Service, which lead to the silent node for the time above.
         OUTDATED_LIST = STILL_IN_SERVICES.ms,
-            "The silent node has a replica of the scheduler.",
+            "The failed node has a replica of the scheduler.",
             "Some new jobs fail for";
         /// Outside of this code: a sidecar closes a silent connection after 15 s, and waits up to 20 s for a new one.
-        UNANSWERED = 15_000 + 20_000, "A request goes to the scheduler on the silent node.", "It may fail, and waits";
+        UNANSWERED = 15_000 + 20_000, "A request goes to the scheduler on the failed node.", "It may fail, and waits";
         /// Outside of this code: the acceptance manifests end a call after 30 s, and open their circuit breaker for
         /// 60 s.
         WITHOUT_DNS = 55_000 + 30_000 + 60_000,
-            "The silent node has a DNS server. Calls time out after 30 s, and open a circuit breaker for 60 s.",
+            "The failed node has a DNS server. Calls time out after 30 s, and open a circuit breaker for 60 s.",
             "Service invocations fail for";
     }
     "one replica" {
@@ -88,7 +88,7 @@ promises! {
             "Its replica is cut off for 10 s, or the sidecar cannot reach it for that time.",
             "Its jobs and requests wait, and requests may fail, for";
         /// Outside of this code: a sidecar may need a new list through the Service, which still leads to the silent node.
-        OWN_SILENT = OUTDATED_LIST.ms, "The node of its replica goes silent.", "Its jobs wait, and new ones fail, for";
+        OWN_SILENT = OUTDATED_LIST.ms, "The node of its replica fails.", "Its jobs wait, and new ones fail, for";
     }
     "upgrades" {
         /// Outside of this code: it tries each of three addresses that it has once resolved for 20 s.
@@ -97,7 +97,7 @@ promises! {
             "Their actors wait";
         /// Outside of this code: upstream's scheduler lists deleted pods, a request waits 30 s at one, and daprd takes
         /// the next list only afterwards. That can happen with two lists in a row.
-        SCHEDULER_EXCHANGED = 2 * 30_000 + 10_000, "You replace upstream's scheduler, or go back to it.", "Jobs wait";
+        SCHEDULER_EXCHANGED = 2 * 30_000 + 10_000, "You replace upstream's scheduler, or roll back to it.", "Jobs wait";
         /// This already begins with the first pod, which is replaced 40 s before the others.
         REFUSED_IN_EXCHANGE = 40_000 + 70_000,
             "An application schedules jobs while upstream's scheduler leaves or returns.",
@@ -105,17 +105,17 @@ promises! {
         /// Outside of this code: DNS names the deleted pods for 30 s, and a sidecar waits 20 s at each that it tries.
         /// The samples give a call up after 30 s.
         WITHOUT_HOOKS = 30_000 + 20_000 + 10_000,
-            "You replace upstream's placement, or go back to it, without hooks, as Argo CD does.",
+            "You replace upstream's placement, or roll back to it, without hooks, as Argo CD does.",
             "Calls of actors wait or time out for";
-        CONVERSION = 2_000, "You replace upstream's operator, or go back to it.", "Subscriptions may be unreadable for";
+        CONVERSION = 2_000, "You replace upstream's operator, or roll back to it.", "Subscriptions may be unreadable for";
         /// Outside of this code: upstream's placement elects a leader 2 to 4 s after its start. It then adds hosts one
         /// by one, so daprd cancels the calls that have piled up after 2 s, and repeats them a second later.
-        UPSTREAMS_PLACEMENT = 10_000 + 4_000 + 3_000, "You go back to upstream's placement.", "Calls of actors wait";
+        UPSTREAMS_PLACEMENT = 10_000 + 4_000 + 3_000, "You roll back to upstream's placement.", "Calls of actors wait";
         /// Outside of this code: members of upstream's etcd find each other only by DNS, which is cached for 30 s. Its
         /// store may then have the lease of a pod from before the upgrade, which it names as placement's leader for
         /// 20 s.
         UPSTREAMS_ETCD = 30_000 + 20_000 + 10_000,
-            "You go back to upstream, and the scheduler places actors in both releases.",
+            "You roll back to upstream, and the scheduler places actors in both releases.",
             "Calls of actors wait";
     }
 }

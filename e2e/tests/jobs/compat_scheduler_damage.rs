@@ -45,7 +45,7 @@ const OBSERVED: Duration = Duration::from_secs(15);
 const LAST_JOBS: usize = 20;
 /// Less than the margin of a replica, but enough for its log.
 const NEARLY_NOTHING: usize = 2 << 20;
-const SET_ASIDE: &str = "the damaged store is set aside, and this replica gets the jobs from the others";
+const SET_ASIDE: &str = "the corrupt store is set aside, and this replica gets the jobs from the others";
 
 struct Replica<'a> {
     trial: &'a Trial,

@@ -138,7 +138,8 @@ impl ChartSettings {
 fn one_job_stream_since(scheduler: &Value) -> Option<[u32; 3]> {
     let etcd = ["Endpoints", "Username", "Password", "PasswordSecret/name"];
     let text = |path: &str| scheduler.pointer(path).map(plain).filter(|text| text != "[]").unwrap_or_default();
-    let is_external = text("/etcdEmbed") != "true" || etcd.iter().any(|it| !text(&format!("/etcdClient{it}")).is_empty());
+    let is_external =
+        text("/etcdEmbed") != "true" || etcd.iter().any(|it| !text(&format!("/etcdClient{it}")).is_empty());
     let is_ours = text("/implementation") == "rust" || text("/implementation").is_empty() && !is_external;
     let uses_one = text("/oneReplicaPerSidecar") == "true" || matches!(&*text("/replicas"), "0" | "1");
     is_ours.then_some(if uses_one { [1, 19, 3] } else { [1, 16, 5] })

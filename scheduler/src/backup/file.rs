@@ -157,7 +157,7 @@ mod tests {
         assert_eq!(verify(&*backup_of(&intact)).expect("it is complete"), 1);
         for (row, value, expected) in [
             (&b"p\0\0\0\0\0\0\0\x07\0\0\0\0\0\0\0\x01"[..], None, "a part of the job \"app||ns||app||job\" is missing"),
-            (b"jother", Some([0xff].into()), "a job is damaged"),
+            (b"jother", Some([0xff].into()), "a job is corrupt"),
         ] {
             let (mut jobs, mut file) = (intact.clone(), Vec::new());
             jobs.rows_mut().set(row.into(), value, true);

@@ -147,7 +147,7 @@ impl Hub {
         self.parts.metrics.gave_up(Kind::of_destination(destination));
         if let Some(left_out) = self.leader.as_ref().and_then(|leader| leader.log.next(destination.namespace.clone())) {
             let GivenUpTick { key, attempts, .. } = &tick;
-            tracing::warn!(%key, attempts, was_last, left_out, "job is given up: its last attempt has failed");
+            tracing::warn!(%key, attempts, was_last, left_out, "job's retries are exhausted: its last attempt has failed");
         }
         self.handle.given_up.lock().add(tick);
     }

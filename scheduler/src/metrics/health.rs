@@ -31,13 +31,13 @@ impl HealthMetrics {
         let health =
             Self { state, damaged, possible_loss, appends: durations(), last_repair, size, used, short, clock_offset };
         let r = registry.sub_registry_with_prefix("dapr_scheduler");
-        r.register("store_damaged", "1 while the store of this replica is damaged", health.damaged.clone());
+        r.register("store_damaged", "1 while the store of this replica is corrupt", health.damaged.clone());
         r.register("store_health", "1 for the state that the store of this replica is in", health.state.clone());
         let help = "When this replica last gave up a torn write that may have been acknowledged; 0 if never";
         r.register("store_possible_loss_timestamp_seconds", help, health.possible_loss.clone());
         let help = "Duration of an append to the log of this replica, including fsync";
         r.register("raft_append_seconds", help, health.appends.clone());
-        let help = "When a damaged store of this replica was last replaced; 0 if never";
+        let help = "When a corrupt store of this replica was last replaced; 0 if never";
         r.register("store_last_repair_timestamp_seconds", help, health.last_repair.clone());
         r.register("volume_size_bytes", "What the store takes, and what is free on its volume", health.size.clone());
         r.register("volume_used_bytes", "What the files of the store take on the volume", health.used.clone());

@@ -66,7 +66,7 @@ pub fn has_damaged_copy(store: &Path) -> bool {
 pub fn remove_damaged_copy(store: &Path) {
     let copy = damaged_copy(store);
     if remove(&copy).is_ok() {
-        tracing::warn!(file = %copy.display(), "deleted the copy of the damaged store to free space");
+        tracing::warn!(file = %copy.display(), "deleted the copy of the corrupt store to free space");
     }
 }
 
@@ -145,10 +145,10 @@ pub fn prepare(store: &Path, restart: &Restart) -> io::Result<Origin> {
         if_it_exists(fs::rename(&new, store))?;
         sync_folder(store)?;
         fs::remove_file(is_complete)?;
-        tracing::warn!("the damaged store is set aside, and a new cluster has the jobs that were readable");
+        tracing::warn!("the corrupt store is set aside, and a new cluster has the jobs that were readable");
     } else if *restart == Restart::Replace {
         set_aside(store)?;
-        tracing::warn!("the damaged store is set aside, and this replica gets the jobs from the others");
+        tracing::warn!("the corrupt store is set aside, and this replica gets the jobs from the others");
     } else if *restart == Restart::Rejoin || store.with_added_extension(KEEP).try_exists()? {
         keep(store)?;
     }

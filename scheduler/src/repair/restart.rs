@@ -14,7 +14,7 @@ pub enum Restart {
     #[default]
     #[error("the store is opened again")]
     Plain,
-    /// Set the damaged store aside, and start with an empty one. The leader has already removed this replica from the
+    /// Set the corrupt store aside, and start with an empty one. The leader has already removed this replica from the
     /// cluster.
     #[error("the store is set aside")]
     Replace,

@@ -51,12 +51,12 @@ fn write(store: &Path, new: &Path, me: &Member, replaces: &[ClusterId]) -> Resul
     Ok(report)
 }
 
-/// What can be read of a damaged store.
+/// What can be read of a corrupt store.
 pub struct Readable {
     pub state: ReplicatedState,
     /// What is lost, in lines for the user.
     pub report: Vec<String>,
-    /// The id of the damaged store's cluster, and the ids of the clusters that it had replaced.
+    /// The id of the corrupt store's cluster, and the ids of the clusters that it had replaced.
     clusters: Vec<ClusterId>,
 }
 

@@ -34,7 +34,7 @@ const REOPEN_SOON: Duration = Duration::from_secs(3);
 const REOPEN_LATER: Duration = Duration::from_secs(20);
 /// Delay before a store that `scheduler repair` has closed is reopened, if the user does not continue the repair.
 const REOPEN_ABANDONED: Duration = Duration::from_mins(10);
-/// Timeout of the final checkpoint before a damaged store is closed. The store is closed even if the checkpoint fails,
+/// Timeout of the final checkpoint before a corrupt store is closed. The store is closed even if the checkpoint fails,
 /// and then only what is readable on the disk can be salvaged.
 const CHECKPOINT: Duration = Duration::from_secs(2);
 /// How long `scheduler repair` waits for an obstacle to disappear. Also the idle time after which a call counts as a
@@ -138,14 +138,14 @@ impl RepairTask {
                     "the disk reports errors: this replica waits until they stop"
                 );
             }
-            StoreHealth::Damaged | StoreHealth::LostEntries => tracing::error!(damage = what, "the store is damaged"),
+            StoreHealth::Damaged | StoreHealth::LostEntries => tracing::error!(damage = what, "the store is corrupt"),
             StoreHealth::Replaced => {
                 tracing::error!(reason = what, "the other replicas have gone on without this store");
             }
         }
     }
 
-    /// The automatic part: tries to repair a damaged store, or to reopen a closed one. Returns the restart that this
+    /// The automatic part: tries to repair a corrupt store, or to reopen a closed one. Returns the restart that this
     /// needs, if any.
     async fn recover(&self, health: StoreHealth, memory: &mut Memory) -> Result<Option<Restart>, BoxError> {
         let (file, faults) = (self.limits.store().to_owned(), self.replica.faults.clone());
@@ -279,7 +279,7 @@ impl RepairTask {
                     .filter(|it| it.is_outdated && (it.role != Role::Closed || it.health == StoreHealth::Replaced));
                 let next = left.map(|it| format!("to make {} rejoin, run `scheduler repair` there", it.name));
                 let lines = command
-                    .after_reports(["the store is sound, and this replica votes".into()].into_iter().chain(next));
+                    .after_reports(["the store is healthy, and this replica votes".into()].into_iter().chain(next));
                 (Ok(RepairStep { lines, is_last: true, founds: false }), None)
             }
             Step::Wait(reason) => wait(reason),

@@ -1,6 +1,6 @@
 //! Opens the store, and starts this replica's Raft node.
 //!
-//! If the store is damaged, or its disk is full or failing, a *stand-in* starts instead: a node without jobs that
+//! If the store is corrupt, or its disk is full or failing, a *stand-in* starts instead: a node without jobs that
 //! answers probes and `scheduler repair`, and is never ready. Other errors, such as missing permissions, make the start
 //! fail.
 

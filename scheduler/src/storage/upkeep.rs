@@ -75,7 +75,7 @@ async fn watch_volume(replica: &Replica, jobs: &JobStore) -> Result<(), BoxError
     }
 }
 
-/// Deletes the damaged store that a repair has set aside, if the cluster has a leader. Without one, that copy may still
+/// Deletes the corrupt store that a repair has set aside, if the cluster has a leader. Without one, that copy may still
 /// be needed to recover jobs.
 async fn remove_damaged_copy(replica: &Replica, store: PathBuf) -> Result<(), BoxError> {
     let node = &replica.node;

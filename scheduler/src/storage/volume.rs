@@ -86,7 +86,7 @@ pub fn has_only_a_checkpoint(store: &Path) -> bool {
 }
 
 impl Folder {
-    /// Opens the last checkpoint of a damaged store, as far as it can be found. It rewrites files, so `store` must be
+    /// Opens the last checkpoint of a corrupt store, as far as it can be found. It rewrites files, so `store` must be
     /// in a temporary folder of links.
     ///
     /// If the pointer files named `current` are damaged, it falls back to the oldest tree, and to the newest list of

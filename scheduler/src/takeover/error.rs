@@ -1,4 +1,4 @@
-//! The reasons why the jobs in the data folder of upstream's scheduler cannot be taken over.
+//! The reasons why the jobs in the data folder of upstream's scheduler cannot be migrated.
 
 use std::io;
 
@@ -11,10 +11,10 @@ pub enum Error {
     #[error("upstream's scheduler still runs on its data folder")]
     InUse,
     /// etcd's database, the file `member/snap/db`, is damaged.
-    #[error("upstream's database is damaged: {0}")]
+    #[error("upstream's database is corrupt: {0}")]
     Database(&'static str),
     /// A file of etcd's write-ahead log, in `member/wal`, is damaged.
-    #[error("upstream's log is damaged: {0}")]
+    #[error("upstream's log is corrupt: {0}")]
     Log(&'static str),
     /// There is a gap between the database and the log. That happens if the etcd member had fallen behind, and was
     /// killed while it received a snapshot from another one.

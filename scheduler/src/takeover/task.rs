@@ -67,7 +67,7 @@ impl TakeoverTask {
             } else if let Err(error) = self.take_over().await
                 && self.replica.leads()
             {
-                tracing::warn!(error = error.message(), "jobs of upstream's scheduler cannot be taken over yet");
+                tracing::warn!(error = error.message(), "jobs of upstream's scheduler cannot be migrated yet");
                 self.metrics.takeover_blocked.set(1);
                 failures += 1;
                 tokio::time::sleep(BACKOFF.after(failures)).await;
@@ -124,9 +124,9 @@ impl TakeoverTask {
             }
         }
         if unusable == 0 {
-            tracing::info!(jobs, "jobs of upstream's scheduler were taken over");
+            tracing::info!(jobs, "jobs of upstream's scheduler were migrated");
         } else {
-            tracing::error!(jobs, unusable, "not all jobs of upstream's scheduler were taken over");
+            tracing::error!(jobs, unusable, "not all jobs of upstream's scheduler were migrated");
         }
         Ok(unusable)
     }

@@ -235,7 +235,7 @@ async fn a_file_with_a_fault_is_named_as_such_and_nothing_of_it_is_stored() {
     let changed = |place: usize| [&backup[..place], &[backup[place] ^ 3], &backup[place + 1..]].concat();
     for (content, expected) in [
         (backup[..last].to_vec(), format!("the backup is incomplete: it ends after {last} bytes")),
-        (changed(last), format!("the backup is damaged within its first {} bytes: a checksum is wrong", last + 1)),
+        (changed(last), format!("the backup is corrupt within its first {} bytes: a checksum is wrong", last + 1)),
         (changed(25), "the backup has format 2, and this release reads format 1: use a later one".into()),
         (b"apiVersion: v1".to_vec(), "the file is not a backup of the scheduler".into()),
     ] {

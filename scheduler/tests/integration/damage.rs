@@ -249,7 +249,7 @@ async fn a_leader_with_a_damaged_table_hands_over_and_gets_the_jobs_from_the_oth
     let _alone = ONE_CLUSTER.lock().await;
     let mut replicas = cluster(&[]).await;
     flip_tables(&replicas[0]);
-    replicas[0].until_logged("the damaged store is set aside, and this replica gets the jobs from the others").await;
+    replicas[0].until_logged("the corrupt store is set aside, and this replica gets the jobs from the others").await;
     until_whole(&replicas).await;
     assert!(replicas[0].store().with_added_extension("damaged").exists());
     assert_eq!(replicas[0].process.log().matches("cluster founded").count(), 1);
@@ -276,7 +276,7 @@ async fn without_the_automatic_repair_a_damaged_replica_waits_for_the_command() 
     let mut replicas = cluster(&["--auto-repair=false"]).await;
     let report = replicas[1].repair(&[]).await.expect("it is sound");
     assert!(
-        report.contains("1: sound, ") && report.ends_with("\nthe store is sound, and this replica votes\n"),
+        report.contains("1: sound, ") && report.ends_with("\nthe store is healthy, and this replica votes\n"),
         "{report}"
     );
     replicas[1].process.kill();

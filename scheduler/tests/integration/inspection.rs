@@ -66,7 +66,7 @@ async fn a_job_whose_last_attempt_fails_is_logged_counted_and_listed() {
     }
     let counted = ["job", "actor"].map(|kind| format!("dapr_scheduler_jobs_given_up_total{{type=\"{kind}\"}} 1"));
     scheduler.until_metrics(&[&counted[0], &counted[1], "dapr_scheduler_jobs_triggered_total{type=\"job\"} 1"]).await;
-    scheduler.until_logged("job is given up").await;
+    scheduler.until_logged("retries are exhausted").await;
     let both = || async { inspect(&scheduler).await.filter(|inspection| inspection.given_up.len() == 2) };
     let given_up = wait_until("both are listed", DEADLINE, both).await.given_up;
     let mut listed: Vec<_> =

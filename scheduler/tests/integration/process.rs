@@ -99,7 +99,7 @@ async fn it_is_not_ready_before_the_jobs_of_upstreams_scheduler_are_taken_over_a
     scheduler.until_metrics(&["dapr_scheduler_takeover_blocked 1"]).await;
     scheduler.until_answer("/readyz", 503).await;
     let log = scheduler.process.log();
-    assert!(log.contains("jobs of upstream's scheduler cannot be taken over yet"), "{log}");
+    assert!(log.contains("jobs of upstream's scheduler cannot be migrated yet"), "{log}");
     std::fs::remove_dir_all(&upstream).expect("a folder");
     scheduler.until_answer("/readyz", 200).await;
     scheduler.until_metrics(&["dapr_scheduler_takeover_blocked 0"]).await;

@@ -73,7 +73,7 @@ pub fn lease(facts: &Facts) -> Option<Verdict> {
         return Some(Verdict::warning(message, "remove the value global.actors.lease", LINK));
     }
     let is_single = service.wanted == Some(1);
-    let single = format!("all actors stop while the node of the only replica of {} is silent", service.role.name());
+    let single = format!("all actors stop while the node of the only replica of {} is down", service.role.name());
     let fix = match service.role {
         Role::Placement => "set dapr_placement.replicas=3 with Helm; with Argo CD, remove that value instead",
         _ => "set dapr_scheduler.replicas=3",
@@ -94,7 +94,7 @@ fn shared_node_note(service: &Service) -> Option<String> {
     let nodes: Vec<_> = service.replicas.iter().filter_map(|replica| replica.pod.node.as_deref()).collect();
     let replicas_on = |node: &str| nodes.iter().filter(|other| **other == node).count();
     let node = nodes.iter().find(|node| replicas_on(node) > 1 && 2 * replicas_on(node) >= nodes.len())?;
-    Some(format!("all actors stop while {node} is silent, which has {} of {} replicas", replicas_on(node), nodes.len()))
+    Some(format!("all actors stop while {node} is down, which has {} of {} replicas", replicas_on(node), nodes.len()))
 }
 
 /// Warns of sidecars whose lease is so long that they may still run actors when placement moves them. It also looks at

@@ -17,10 +17,10 @@ use crate::core::facts::service::Service;
 use crate::core::output::words::{items, span, text, when};
 
 const OWN_CA: &str = "docs/sentry.md#bring-your-own-ca";
-const ROTATION: &str = "docs/sentry.md#a-new-root-without-a-restart";
+const ROTATION: &str = "docs/sentry.md#rotate-the-root-certificate";
 const RENEWALS: &str = "docs/external-issuer.md#renewals";
 /// The manual's section on CA migration.
-const MOVING: &str = "docs/external-issuer.md#moving-between-roots";
+const MOVING: &str = "docs/external-issuer.md#ca-migration";
 /// The metric with the seconds for which sentry can still sign without a renewal of its issuer. Sentry exports it only
 /// while its issuer comes from an external authority.
 const REMAINING: &str = "dapr_sentry_issuer_remaining_seconds";
@@ -136,7 +136,7 @@ pub fn issuer(facts: &Facts) -> Verdict {
         }
         (_, Some("unreachable")) => Verdict::failed(
             "sentry cannot read the Secret with the CA; it signs with the last one until it restarts",
-            "leave the CA as it is; sentry's log tells whether a network policy or its rights keep it from the API server",
+            "leave the CA as it is; sentry's log tells whether a network policy or its RBAC roles keep it from the API server",
             "docs/security.md#who-reaches-whom",
         ),
         (_, Some(problem)) => Verdict::failed(

@@ -59,9 +59,9 @@ pub fn rights(prerequisites: &Prerequisites) -> Verdict {
     Verdict::of(&prerequisites.denied, |denied| match denied.as_slice() {
         [] => Verdict::ok("you may create CRDs, roles, webhooks and workloads"),
         [GUARD] => Verdict::warning(
-            format!("you may not create {GUARD}, which the guard needs"),
+            format!("you may not create {GUARD}, which the admission policy needs"),
             "ask for that right, or set dapr_sidecar_injector.guard=none, with --reset-then-reuse-values in place of --reuse-values",
-            "docs/injector.md#guard",
+            "docs/injector.md#admission-policy",
         ),
         denied => Verdict::failed(
             format!("you may not create {}", denied.join(", ")),

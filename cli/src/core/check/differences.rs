@@ -23,7 +23,7 @@ use crate::core::output::words::{items, some, text};
 
 const DIFFERENCES: &str = "docs/differences.md";
 const FROM_UPSTREAM: &str = "docs/upgrade.md#from-upstreams-chart";
-const TAKEOVER: &str = "docs/scheduler.md#coming-from-upstreams-scheduler";
+const TAKEOVER: &str = "docs/scheduler.md#data-migration-from-upstream";
 
 /// The cluster objects that these checks inspect. Dapr's resources are kept as JSON, because upstream's CRDs allow
 /// other fields than this project's types.

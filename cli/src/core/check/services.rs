@@ -177,9 +177,9 @@ pub fn upgrade(facts: &Facts) -> Verdict {
         ),
         Some(_) if scheduler.is_some_and(|scheduler| !scheduler.replicas.is_empty() && scheduler.wanted != Some(3)) => {
             Verdict::warning(
-                "the jobs of upstream's scheduler are taken over only from three replicas",
+                "the jobs of upstream's scheduler are migrated only from three replicas",
                 "keep upstream's scheduler with dapr_scheduler.implementation=upstream, or export the jobs",
-                "docs/scheduler.md#coming-from-upstreams-scheduler",
+                "docs/scheduler.md#data-migration-from-upstream",
             )
         }
         Some(_) => {

@@ -17,7 +17,7 @@ use crate::core::output::words::{count, minor_version, some, when};
 
 const RESTART: &str = "restart them, for example with kubectl rollout restart";
 const RESTART_OUTDATED: &str = "run kubectl dapr restart --all-namespaces";
-const ROTATION: &str = "docs/sentry.md#a-new-root-without-a-restart";
+const ROTATION: &str = "docs/sentry.md#rotate-the-root-certificate";
 const RETIRE: &str = "docs/sentry.md#cancel-a-rotation-or-retire-a-root";
 
 /// Counts and names pods for a message, as in "2 pods (shop/a, shop/b)".

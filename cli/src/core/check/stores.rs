@@ -13,7 +13,7 @@ use crate::core::output::words::{count, size, when};
 
 const LOST: &str = "docs/replicas.md#lost-replicas";
 const LIMITS: &str = "docs/scheduler.md#size-limits";
-const DAMAGE: &str = "docs/scheduler.md#damage";
+const DAMAGE: &str = "docs/scheduler.md#corruption";
 const FULL_VOLUME: &str = "docs/scheduler.md#a-full-volume";
 const SCHEDULED: &str = "docs/backup.md#on-a-schedule";
 /// The used fraction of the job quota at which `check` warns. The alert `DaprSchedulerAlmostFull` has the same
@@ -55,7 +55,7 @@ fn no_leader(service: &Service) -> Verdict {
     };
     let mut causes = vec![format!("no quorum, so {effect}: {running} of {} running", count(members, "member"))];
     causes.extend(listed("not voting yet after a torn write", &abstaining));
-    causes.extend(listed("with a damaged store", &damaged));
+    causes.extend(listed("with a corrupt store", &damaged));
     Verdict::failed(causes.join("; "), fix, link)
 }
 
@@ -83,12 +83,12 @@ pub fn quorum(service: &Service) -> Verdict {
     };
     let led = format!("{} leads, {}", state.leader.as_deref().unwrap_or("a replica"), count(state.voters, "voter"));
     if states.iter().all(|state| state.complete == Some(false)) {
-        let message = "jobs wait, because those of upstream's scheduler are not taken over yet";
+        let message = "jobs wait, because those of upstream's scheduler are not migrated yet";
         let fix = "let the rollout finish; if it has, the leader's log says why";
-        return Verdict::failed(message, fix, "docs/scheduler.md#coming-from-upstreams-scheduler");
+        return Verdict::failed(message, fix, "docs/scheduler.md#data-migration-from-upstream");
     }
     if !state.missing.is_empty() {
-        let message = format!("{led}; without a vote or silent: {}", state.missing.join(", "));
+        let message = format!("{led}; without a vote or unreachable: {}", state.missing.join(", "));
         return Verdict::warning(message, "look at their pods and logs, before another replica is lost", LOST);
     }
     Verdict::ok(led)
@@ -126,9 +126,9 @@ pub fn damage(facts: &Facts, scheduler: &Service) -> Option<Verdict> {
             ));
         }
         let telling = scheduler.named(|state| state.room.is_some()).len();
-        return (telling > 0).then(|| Verdict::ok(format!("no damage is known in {}", count(telling, "replica"))));
+        return (telling > 0).then(|| Verdict::ok(format!("no corruption is known in {}", count(telling, "replica"))));
     };
-    let each: Vec<_> = damaged.iter().map(|(pod, damage)| format!("the store of {pod} is damaged: {damage}")).collect();
+    let each: Vec<_> = damaged.iter().map(|(pod, damage)| format!("the store of {pod} is corrupt: {damage}")).collect();
     let message = each.join("; ");
     let repair = repair(first);
     Some(if scheduler.states().any(|(_, state)| state.quorum && state.damage.is_none()) {

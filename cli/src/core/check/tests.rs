@@ -338,8 +338,8 @@ fn faults_of_the_majorities_are_named() {
     let raft =
         |change: fn(&mut Raft)| move |f: &mut Facts| each(f, Role::Scheduler, |one| change(one.raft.as_mut().unwrap()));
     assert_named(raft(|raft| raft.quorum = false), &["scheduler-quorum: Failed: no quorum, so jobs wait: 3 of 3"]);
-    assert_named(raft(|raft| raft.missing = vec!["b".into()]), &["scheduler-quorum: Warning: silent: b"]);
-    assert_named(raft(|raft| raft.complete = Some(false)), &["scheduler-quorum: Failed: not taken over"]);
+    assert_named(raft(|raft| raft.missing = vec!["b".into()]), &["scheduler-quorum: Warning: unreachable: b"]);
+    assert_named(raft(|raft| raft.complete = Some(false)), &["scheduler-quorum: Failed: not migrated"]);
     let upstream = |metrics: Seen<&'static str>| {
         move |f: &mut Facts| {
             let metrics = metrics.map(|page| Metrics(page.into()));
@@ -358,7 +358,7 @@ fn faults_of_the_majorities_are_named() {
 fn a_damaged_replica_among_sound_ones_is_a_warning_also_if_it_is_not_ready() {
     let mut facts = healthy();
     scheduler_state(&mut facts, 1).damage = Some("tables/7".into());
-    let damaged = "scheduler-store: Warning: the store of scheduler-1 is damaged: tables/7";
+    let damaged = "scheduler-store: Warning: the store of scheduler-1 is corrupt: tables/7";
     assert_rows(&Report::health(&facts), &[damaged]);
     let command = "kubectl exec --namespace dapr-system scheduler-1 -- /scheduler repair";
     assert!(fix_of(&facts, "scheduler-store").ends_with(command));
@@ -393,8 +393,8 @@ fn damage_of_the_only_replica_fails_and_its_text_cannot_steer_the_terminal() {
     scheduler.replicas.truncate(1);
     scheduler_state(&mut facts, 0).damage = Some("log\u{1b}[2J\nok".into());
     let report = Report::health(&facts);
-    assert_rows(&report, &["scheduler-store: Failed: the store of scheduler-0 is damaged"]);
-    assert!(report.text(Colours::Off).contains(r"is damaged: log\u{1b}[2J\nok"));
+    assert_rows(&report, &["scheduler-store: Failed: the store of scheduler-0 is corrupt"]);
+    assert!(report.text(Colours::Off).contains(r"is corrupt: log\u{1b}[2J\nok"));
     assert!(fix_of(&facts, "scheduler-store").starts_with("kubectl exec"));
 }
 
@@ -420,7 +420,7 @@ fn a_missing_leader_is_explained_by_abstentions_and_damage() {
     for number in [0, 2] {
         scheduler_state(&mut facts, number).damage = Some("log".into());
     }
-    let quorum = "scheduler-quorum: Failed: with a damaged store: scheduler-0, scheduler-2";
+    let quorum = "scheduler-quorum: Failed: with a corrupt store: scheduler-0, scheduler-2";
     assert_rows(&Report::health(&facts), &[quorum, "scheduler-store: Failed: log; the store of scheduler-2"]);
     assert!(fix_of(&facts, "scheduler-quorum").contains("scheduler-store"));
     assert!(fix_of(&facts, "scheduler-store").starts_with("bring back a leader"));

@@ -1,5 +1,5 @@
 //! Builds the shell commands that the plugin suggests for controlling a workflow, for example to suspend it or to raise
-//! an event (docs/workflows.md#steering-a-workflow). The plugin only prints them, and never runs them.
+//! an event (docs/workflows.md#managing-a-workflow). The plugin only prints them, and never runs them.
 
 use super::host::Gateway;
 use super::instance::Instance;

@@ -195,7 +195,7 @@ impl MembershipChanges {
         let asked = peers.liveness.now();
         self.confirm_leadership().await?;
         if peers.store.faults().damage().is_some() {
-            return Err(Status::failed_precondition("the store of the leader is damaged too"));
+            return Err(Status::failed_precondition("the store of the leader is corrupt too"));
         }
         let members = self.members().await?;
         let gone = predecessors(&members, 0, &damaged.name);
@@ -207,7 +207,7 @@ impl MembershipChanges {
         // a damaged one.
         let is_foreign = |cluster: &[u8]| ClusterId::parse(cluster).is_some_and(|it| Some(it) != peers.local.cluster());
         if !peers.probe(damaged).await.is_some_and(|state| state.damaged || is_foreign(&state.cluster)) {
-            return Err(Status::failed_precondition(format!("{} does not report a damaged store", damaged.name)));
+            return Err(Status::failed_precondition(format!("{} does not report a corrupt store", damaged.name)));
         }
         let present = peers.liveness.followers(asked.saturating_sub(LEADER_LEASE));
         let is_present = |id: &NodeId| *id == peers.local.id || present.contains(id);

@@ -45,7 +45,7 @@ pub struct Discovery {
 }
 
 /// The policy by which the leader removes voters. Under every policy, a member that lost its log replaces its old node
-/// id when it rejoins, and a member with a damaged store can ask to be removed.
+/// id when it rejoins, and a member with a corrupt store can ask to be removed.
 #[derive(Clone, Debug)]
 pub enum Shrinking {
     /// When a member stops, remove all stopping or unreachable voters, if the smaller cluster then tolerates one more

@@ -180,7 +180,7 @@ async fn a_file_of_the_log_that_is_emptied_or_removed_is_noticed() {
     let content = std::fs::read(older).expect("a file");
     std::fs::write(older, "").expect("a file");
     let error = Store::open(Some(&file)).expect_err("it is damaged").to_string();
-    assert!(error.contains("is damaged: r-") && error.contains(".wal is empty"), "{error}");
+    assert!(error.contains("is corrupt: r-") && error.contains(".wal is empty"), "{error}");
     std::fs::write(older, content).expect("a file");
 
     std::fs::write(newest, "").expect("a file");

@@ -71,11 +71,11 @@ impl Situation<'_> {
             _ if is_sound_voter(me) => Step::Done,
             (health, ..) if self.is_alone && health.needs_repair() => bootstrap(me),
             (_, _, None) => self.without_leader(me),
-            // The stores of all voters are damaged. Each leader in turn closes its store, so that none acknowledges a
+            // The stores of all voters are corrupt. Each leader in turn closes its store, so that none acknowledges a
             // job that the best store lacks.
             (_, _, Some(leader)) if !self.reports.iter().any(is_sound_voter) => match me.role {
                 Role::Leads if self.new_cluster => Step::Close,
-                _ => Step::Hindered(format!("the stores of all voters are damaged: {}", start_on(leader))),
+                _ => Step::Hindered(format!("the stores of all voters are corrupt: {}", start_on(leader))),
             },
             (health, None, _) if !health.needs_repair() => {
                 Step::Wait("this replica is receiving the jobs from the leader".into())

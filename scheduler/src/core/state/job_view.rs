@@ -93,7 +93,7 @@ impl JobView {
 
     fn decode(&self, row: &[u8]) -> Option<Arc<Job>> {
         let job = proto::jobs::v1::Job::decode(row).map_err(Unreadable::from).and_then(encoding::read_job);
-        self.rows.readable(job.map(Arc::new).map_err(|error| DiskError(format!("a job is damaged: {error}"))))
+        self.rows.readable(job.map(Arc::new).map_err(|error| DiskError(format!("a job is corrupt: {error}"))))
     }
 
     /// Whether the store has moved past this state of a job: the job has progressed, or was replaced or deleted.

@@ -1,4 +1,4 @@
-//! Recovers the readable jobs from a damaged store, and reports what could not be read.
+//! Recovers the readable jobs from a corrupt store, and reports what could not be read.
 //!
 //! It loads the last checkpoint of the jobs, and then replays the Raft log after it. If the checkpoint has unreadable
 //! ranges, older log entries may fill these gaps. When in doubt, a job is kept, so it may be delivered again.

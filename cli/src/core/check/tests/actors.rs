@@ -87,7 +87,7 @@ fn a_replica_is_named_while_one_of_its_sidecars_runs_with_a_withdrawn_lease() {
 
 #[test]
 fn a_node_with_most_replicas_is_named() {
-    let shared = "on; note: all actors stop while a is silent, which has 2 of 3 replicas";
+    let shared = "on; note: all actors stop while a is down, which has 2 of 3 replicas";
     for (nodes, expected) in [(["a", "b", "c"], "on"), (["a", "b", "a"], shared)] {
         let mut facts = with_placement(&["--actor-lease"]);
         for (replica, node) in of(&mut facts, Role::Placement).replicas.iter_mut().zip(nodes) {

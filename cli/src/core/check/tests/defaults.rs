@@ -100,7 +100,7 @@ fn pods_that_would_lose_default_variables_are_named() {
 fn an_installer_without_the_right_for_the_guard_is_told_the_value() {
     let denied = Ok(vec!["validatingadmissionpolicies"]);
     let report = readiness(&healthy(), &Prerequisites { denied, ..prerequisites(Setup::default()) });
-    assert_rows(&report, &["rights: Warning: the guard needs"]);
+    assert_rows(&report, &["rights: Warning: the admission policy needs"]);
 }
 
 #[test]

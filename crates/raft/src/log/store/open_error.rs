@@ -28,7 +28,7 @@ pub enum OpenError {
         source: Box<redb::Error>,
     },
     /// The log is corrupt in a way that no crash explains.
-    #[error("raft log {path} is damaged: {what}")]
+    #[error("raft log {path} is corrupt: {what}")]
     Damaged {
         /// Path of the folder.
         path: String,

@@ -1,4 +1,4 @@
-//! Reads what is left of a damaged store. Changes no file.
+//! Reads what is left of a corrupt store. Changes no file.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;

@@ -185,7 +185,7 @@ impl Store {
             })
         };
         if let Some(what) = compare().map_err(|e| self.failed(e))? {
-            self.faults.found(lost(format!("{what}: a file is damaged, or older than the others")));
+            self.faults.found(lost(format!("{what}: a file is corrupt, or older than the others")));
         }
         Ok(())
     }
