@@ -8,6 +8,7 @@ use programs::progress::{side_by_side, step};
 use serde_json::{Value, json};
 
 use crate::control_plane::helm::NAMESPACE;
+use crate::control_plane::installation;
 use crate::kind::backends::APPLICATION_NAMESPACE;
 use crate::kind::{addons, backends, network_policies};
 use crate::mode::Mode;
@@ -61,6 +62,7 @@ pub fn tidy(cluster: &Cluster) -> Result<()> {
 /// Removes any control plane with its CRDs and volumes, and the samples, which trust only its certificate authority.
 pub fn remove_dapr(cluster: &Cluster) -> Result<()> {
     let delete = |what: String| kubectl(cluster, &format!("delete --wait=false {what}")).map(drop);
+    installation::forget(cluster)?;
     let crds = chart_folder().join("crds").display().to_string();
     all_at_once(&[
         &|| discard(cluster, NAMESPACE, &["pods", "persistentvolumeclaims", "services"]),

@@ -149,16 +149,16 @@ impl RunRecord {
     pub fn end(&self) -> bool {
         let (table, folder) = (self.table(), self.folder.display());
         let count = |verdict| self.selected.iter().filter(|test| table.rows[*test].verdict == verdict).count();
-        let (passed, failed) = (count(Verdict::Passed), count(Verdict::Failed) + count(Verdict::SetUpFailed));
+        let (passed, failed) = (count(Verdict::Passed), count(Verdict::Failed));
         println!("\n{table}\nThis table is in {folder}.txt, and the logs are in {folder}/");
         for test in self.selected.iter().filter(|test| table.rows[*test].verdict == Verdict::Failed) {
             println!("{test} ended with:\n    {}", end_of(&self.logs_of(test).join(LOG), LINES_OF_A_CAUSE));
         }
         match self.selected.len() - passed - failed {
             0 => println!("{passed} passed, {failed} failed"),
-            skipped => println!("{passed} passed, {failed} failed, {skipped} skipped"),
+            skipped => println!("{passed} passed, {failed} failed, {skipped} not run"),
         }
-        passed + count(Verdict::PassedOnEarlierCode) > 0 && failed == 0
+        passed + count(Verdict::PassedOnEarlierCode) > 0 && failed + count(Verdict::SetUpFailed) == 0
     }
 
     fn logs_of(&self, test: &str) -> PathBuf {

@@ -130,7 +130,7 @@ impl Row {
             Verdict::Passed if self.failures > 0 => Some(format!("only at attempt {}", self.failures + 1)),
             Verdict::PassedOnEarlierCode => Some("on earlier code".into()),
             Verdict::Outdated => changes.map(|changes| format!("it passed before {changes}")),
-            Verdict::SetUpFailed => Some("its set-up FAILED".into()),
+            Verdict::SetUpFailed => Some("its set-up did not work".into()),
             Verdict::LacksCluster => Some("needs a cluster".into()),
             Verdict::Passed | Verdict::Failed | Verdict::NotRun => None,
         }

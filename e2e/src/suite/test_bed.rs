@@ -6,7 +6,7 @@ use std::path::Path;
 use anyhow::Result;
 use cluster::access::Access;
 use cluster::control_plane::helm::{NAMESPACE, acceptance_values};
-use cluster::control_plane::installation;
+use cluster::control_plane::installation::{self, revisions};
 use cluster::lock::ClusterLock;
 use cluster::options::Up;
 use cluster::{Cluster, cleanup, evidence, reset, up};
@@ -38,6 +38,18 @@ impl<'a> TestBed<'a> {
 
     /// The needs of the tests differ only in their programs. Favoured nodes get more CPU time than other programs.
     pub fn provide(&mut self, tests: &[Test], are_nodes_favoured: bool) -> Result<()> {
+        let is_inherited = self.cluster.is_none() && self.lock.state().record()?.is_some();
+        match self.set_up(tests, are_nodes_favoured) {
+            // A user may have done anything to that cluster. The failed attempt has demanded its reset.
+            Err(error) if is_inherited && self.has_worked() => {
+                say(format!("repairing the cluster, because the tests cannot use it as it is: {error:#}"));
+                self.set_up(tests, are_nodes_favoured)
+            }
+            provided => provided,
+        }
+    }
+
+    fn set_up(&mut self, tests: &[Test], are_nodes_favoured: bool) -> Result<()> {
         let needs = &tests[0].needs;
         let continues = self.series.take().is_some_and(|series| needs.series == Some(series));
         let cluster = self.cluster.clone().filter(|_| continues).map_or_else(|| self.clean_cluster(needs), Ok)?;
@@ -80,6 +92,10 @@ impl<'a> TestBed<'a> {
             }
         }
         let cluster = up::up_with_lock(&Up { platform, no_chart: true, ..self.options.clone() }, self.lock)?;
+        if installation::is_changed(&cluster)? {
+            say("repairing the cluster, because its Helm release has been changed or removed");
+            reset::demand(state, true).and_then(|()| reset::tidy(&cluster))?;
+        }
         Ok(self.cluster.insert(cluster).clone())
     }
 
@@ -91,11 +107,6 @@ impl<'a> TestBed<'a> {
         values.push(own.path().to_owned());
         installation::install_control_plane(&Up { values, ..self.options.clone() }, cluster)
     }
-}
-
-fn revisions(cluster: &Cluster) -> Result<String> {
-    let ids = "--output=jsonpath={.items[*].metadata.uid}";
-    cluster.kubectl(&["get", "secrets", "--namespace", NAMESPACE, "--selector=owner=helm,status=deployed", ids])
 }
 
 /// Runs a test in this process. What it does in its own namespace must not end a service.

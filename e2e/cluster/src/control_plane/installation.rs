@@ -20,6 +20,8 @@ use crate::{Cluster, stuck};
 
 /// File in the state folder with the programs whose pods still run a replaced image.
 const OUTDATED: &str = "outdated.json";
+/// File in the state folder with the [`revisions`] after the last installation.
+const INSTALLED: &str = "installed.json";
 
 /// Upgrades the chart in the running cluster. Builds nothing, so the node must already have all images.
 pub fn upgrade(options: &Up) -> Result<()> {
@@ -87,7 +89,24 @@ fn install(chart: &mut Chart, options: &Up, imported: &Imported, cluster: &Clust
         }
     }
     say("the control plane is ready");
+    state.save(INSTALLED, &revisions(cluster)?)?;
     state.save(OUTDATED, &json!([]))
+}
+
+/// Identifies the deployed revisions of the Helm releases in the control plane's namespace.
+pub fn revisions(cluster: &Cluster) -> Result<String> {
+    let ids = "--output=jsonpath={.items[*].metadata.uid}";
+    cluster.kubectl(&["get", "secrets", "--namespace", NAMESPACE, "--selector=owner=helm,status=deployed", ids])
+}
+
+/// Whether somebody else has upgraded, installed or removed the chart since the last [`install_control_plane`].
+pub fn is_changed(cluster: &Cluster) -> Result<bool> {
+    Ok(cluster.state().load::<String>(INSTALLED)?.unwrap_or_default() != revisions(cluster)?)
+}
+
+/// Notes that the chart is removed on purpose.
+pub fn forget(cluster: &Cluster) -> Result<()> {
+    cluster.state().save(INSTALLED, &String::new())
 }
 
 /// The chart does so only before it replaces a control plane from a registry. In all other cases its refusals must stay
