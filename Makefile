@@ -26,6 +26,13 @@ CHECK ?= yes
 DIST_FLAGS = --registry '$(REGISTRY)' --folder '$(DIST)' --architectures '$(ARCHITECTURES)' \
 	$(if $(DOWNLOADS),--downloads '$(DOWNLOADS)') $(if $(REVISION),--revision '$(REVISION)')
 
+# For `make install`: the cluster's context and files with Helm values. They count only on the command line.
+CONTEXT =
+VALUES =
+# The namespace of a new installation, and where the backup before an upgrade goes. With `BACKUPS=` none is made.
+DAPR_NAMESPACE ?= dapr-system
+BACKUPS = $(HOME)/dapr-backups
+
 # Where `make chart` writes, and the Helm that packages.
 PACKAGES ?= target/chart
 HELM ?= helm
@@ -201,6 +208,11 @@ upstream: ## List what a checkout of dapr/dapr has that this project lacks, and 
 .PHONY: golden
 golden: ## Rewrite golden files; review the diff
 	UPDATE_GOLDEN=1 cargo test --workspace --no-fail-fast
+
+.PHONY: install
+install: prerequisites ## Build the images, and install or upgrade the chart: make install CONTEXT=prod REGISTRY=registry.example.com/dapr
+	@$(RELEASE) install --context='$(CONTEXT)' --registry '$(REGISTRY)' --namespace '$(DAPR_NAMESPACE)' $(foreach file,$(VALUES),--values '$(file)') \
+		$(if $(BACKUPS),--backups '$(BACKUPS)') $(if $(REVISION),--revision '$(REVISION)') $(if $(PROGRAMS),--programs '$(PROGRAMS)')
 
 .PHONY: release
 release: prerequisites ## Write images, chart, manifests and `kubectl dapr` for amd64 and arm64 to target/dist

@@ -5,6 +5,7 @@ pub mod compat_defaults;
 pub mod compat_documents;
 pub mod compat_gitops;
 pub mod compat_hardened;
+pub mod compat_install;
 pub mod compat_ip_families;
 pub mod compat_memory;
 pub mod compat_monitoring;

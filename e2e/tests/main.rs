@@ -51,6 +51,7 @@ const FILES: &[&[e2e::suite::needs::Test]] = &[
     actors::compat_one_owner::TESTS,
     installation::compat_options::TESTS,
     disruptions::compat_outage::TESTS,
+    installation::compat_install::TESTS,
     installation::compat_release::TESTS,
     resources::compat_resources::TESTS,
     plugin::compat_restart::TESTS,

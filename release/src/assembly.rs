@@ -2,11 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 use provision::progress::{say, side_by_side, step};
 
+use crate::architecture::Architecture;
 use crate::compile::{Programs, compile};
 use crate::dist::{CHECKSUMS, Dist, archive_of};
 use crate::image::{Image, write_index};
@@ -37,7 +38,9 @@ impl Dist {
         let scratch = tempfile::tempdir_in(parent)?;
         let new = scratch.path().join("new");
         fs::create_dir(&new)?;
-        let digests = step("writing the images", || self.write_images(programs, &new))?;
+        let folders: Vec<_> = programs.iter().map(|built| (built.architecture, built.folder.clone())).collect();
+        let digests = step("writing the images", || self.write_images(&folders, VERSION, &new))?;
+        side_by_side(CONTROL_PLANE, |service| materials::write(service, service, &new))?;
         sample::write(programs, &new)?;
         plugin::write(programs, self, &new)?;
         chart::write(self, &digests, &new)?;
@@ -59,16 +62,21 @@ impl Dist {
         Ok(())
     }
 
-    fn write_images(&self, programs: &[Programs], folder: &Path) -> Result<BTreeMap<&'static str, String>> {
+    /// `programs` has the folder with the services for each architecture. A node that imports an archive gets the `tag`.
+    pub(crate) fn write_images(
+        &self,
+        programs: &[(Architecture, PathBuf)],
+        tag: &str,
+        folder: &Path,
+    ) -> Result<BTreeMap<&'static str, String>> {
         let written = side_by_side(CONTROL_PLANE, |service| {
             let name = format!("{}/{service}", self.registry);
-            let image = |built: &Programs| {
-                let image = Image::of_service(&format!("{name}:{VERSION}"), service, &built.folder.join(service))?;
-                Ok(image.architecture(built.architecture))
+            let image = |(architecture, built): &(Architecture, PathBuf)| {
+                let image = Image::of_service(&format!("{name}:{VERSION}"), service, &built.join(service))?;
+                Ok(image.architecture(*architecture))
             };
             let images = programs.iter().map(image).collect::<Result<Vec<_>>>()?;
-            let digest = write_index(&name, VERSION, &images, &folder.join(archive_of(service)))?;
-            materials::write(service, service, folder)?;
+            let digest = write_index(&name, tag, &images, &folder.join(archive_of(service)))?;
             Ok((format!("{name}:{VERSION}@{digest}\n"), (service, digest)))
         })?;
         let (list, digests): (String, _) = written.into_iter().unzip();
@@ -87,7 +95,6 @@ fn checksums(folder: &Path) -> Result<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::architecture::Architecture;
     use provision::command::output;
     use std::process::Command;
 

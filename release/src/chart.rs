@@ -14,7 +14,7 @@ use provision::conda::HELM;
 use crate::dist::Dist;
 use crate::workspace;
 
-const NAMESPACE: &str = "dapr-system";
+pub const NAMESPACE: &str = "dapr-system";
 
 pub fn helm() -> Result<PathBuf> {
     Ok(HELM.install(&Cache::of_user()?)?.join("helm"))

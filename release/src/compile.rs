@@ -30,10 +30,15 @@ pub struct Programs {
 
 /// Builds the programs of these packages, and returns their folder.
 pub fn compile(names: &[&str], architecture: Architecture) -> Result<PathBuf> {
+    compile_in("release", names, architecture)
+}
+
+/// The same with another profile of cargo.
+pub fn compile_in(profile: &str, names: &[&str], architecture: Architecture) -> Result<PathBuf> {
     let mut build = static_build(names, architecture)?;
-    build.arg("--release").envs(commit().map(|commit| (COMMIT_VARIABLE, commit)));
+    build.args(["--profile", profile]).envs(commit().map(|commit| (COMMIT_VARIABLE, commit)));
     run(&mut build, &format!("building {} for {}", names.join(", "), architecture.name()))?;
-    folder_for(architecture)
+    Ok(folder_for(architecture)?.with_file_name(profile))
 }
 
 /// The folder to which [`compile`] writes.

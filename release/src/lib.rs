@@ -9,6 +9,7 @@
 //! | `sample` | the application of the tutorial |
 //! | `dist`, `assembly` | `make release`: its settings; all of these in one folder |
 //! | `publish`, `registry` | `make publish`: images and chart in a registry, with signatures |
+//! | `install` | `make install`: from the sources to one cluster |
 //! | `image_archives` | `make images`: images for this machine's architecture |
 //!
 //! Errors are `anyhow::Error`, because people read them, and no caller distinguishes them.
@@ -22,6 +23,7 @@ pub mod compile;
 pub mod dist;
 pub mod image;
 pub mod image_archives;
+pub mod install;
 mod materials;
 mod oci;
 mod plugin;

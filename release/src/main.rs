@@ -1,9 +1,10 @@
-//! The program behind `make release`, `make publish` and `make images`.
+//! The program behind `make release`, `make publish`, `make install` and `make images`.
 
 use anyhow::Result;
 use clap::Parser;
 use release::dist::Dist;
 use release::image_archives::{Images, write_images};
+use release::install::Install;
 use release::publish::{Publish, test_programs};
 
 #[derive(Debug, Parser)]
@@ -18,6 +19,7 @@ enum Task {
         #[arg(long)]
         check: bool,
     },
+    Install(Install),
     Images(Images),
 }
 
@@ -33,6 +35,7 @@ fn main() -> Result<()> {
             }
             Ok(programs)
         }),
+        Task::Install(install) => install.run(),
         Task::Images(images) => write_images(&images).map(drop),
     }
 }

@@ -79,7 +79,7 @@ pub fn write_archive(archive: &Path, entries: &[Value], for_docker: Option<Value
     tar.finish().with_context(|| format!("finish {}", archive.display()))
 }
 
-/// A header without a time and an owner.
+/// A tar header with the time 0, and root as the owner.
 pub fn header(mode: u32, size: u64) -> Header {
     let mut header = Header::new_gnu();
     header.set_mode(mode);

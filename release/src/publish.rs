@@ -2,7 +2,7 @@
 
 use std::ffi::OsStr;
 use std::fs::{self, File};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
@@ -45,6 +45,19 @@ pub fn test_programs(dist: &Dist) -> Result<()> {
     Ok(())
 }
 
+/// Pushes the image in an archive under this reference.
+pub(crate) fn push(crane: &Path, archive: &Path, image: &str) -> Result<()> {
+    say(format!("pushing {image}"));
+    let layout = tempfile::tempdir()?;
+    tar::Archive::new(File::open(archive)?).unpack(&layout)?;
+    // The archive lists the image under two names, and crane takes only one.
+    let index = layout.path().join("index.json");
+    let listed: Value = serde_json::from_slice(&fs::read(&index)?)?;
+    fs::write(index, table_of_contents(&[listed["manifests"][0].clone()]))?;
+    let pushed = output(Command::new(crane).arg("push").arg(layout.path()).arg(image));
+    pushed.map(drop).with_context(|| format!("push {image}; if the registry needs a login, run `docker login`"))
+}
+
 impl Publish {
     /// `programs` builds the programs. That takes long, so whatever can be refused is refused before.
     pub fn run(&self, programs: impl FnOnce() -> Result<Vec<Programs>>) -> Result<()> {
@@ -84,15 +97,7 @@ impl Publish {
     /// [`VERSION`]. The image then keeps that of the rising version, because some registries delete untagged images.
     fn push_image(&self, tools: &Tools, service: &str, digest: &str) -> Result<()> {
         let image = format!("{}/{service}@{digest}", self.dist.registry);
-        say(format!("pushing {image}"));
-        let layout = tempfile::tempdir()?;
-        tar::Archive::new(File::open(self.dist.folder.join(archive_of(service)))?).unpack(&layout)?;
-        // The archive lists the image under two names, and crane takes only one.
-        let index = layout.path().join("index.json");
-        let listed: Value = serde_json::from_slice(&fs::read(&index)?)?;
-        fs::write(index, table_of_contents(&[listed["manifests"][0].clone()]))?;
-        output(Command::new(&tools.crane).arg("push").arg(layout.path()).arg(&image))
-            .with_context(|| format!("push to {}; if it needs a login, run `docker login`", self.dist.registry))?;
+        push(&tools.crane, &self.dist.folder.join(archive_of(service)), &image)?;
         self.sign_pushed(tools, &image)?;
         let tag = |name: &str| output(Command::new(&tools.crane).args(["tag", &image, name])).map(drop);
         tag(&self.dist.rising_version()).and_then(|()| tag(VERSION))

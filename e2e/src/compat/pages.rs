@@ -6,7 +6,8 @@ use std::sync::OnceLock;
 use anyhow::{Context, Result, ensure};
 use programs::ours::workspace;
 
-pub const README: &str = "README.md";
+/// Leads from the folder of a release to an installation, and through an upgrade.
+pub const RELEASE_FILES: &str = "docs/release-files.md";
 /// Needs an installed control plane, and the plugin.
 pub const TUTORIAL: &str = "docs/tutorial.md";
 /// Installs the control plane from the sources.
@@ -23,7 +24,7 @@ pub const PRODUCTION: &str = "docs/production.md";
 pub const INSTALLED: &[&str] = WITH_COMMANDS.split_at(4).1;
 /// The pages that install or remove the control plane, followed by [`INSTALLED`].
 pub const WITH_COMMANDS: &[&str] = &[
-    README,
+    RELEASE_FILES,
     SECURITY,
     RELEASE,
     INSTALL,
@@ -141,7 +142,7 @@ mod tests {
     fn pages() -> Vec<String> {
         let docs = std::fs::read_dir(workspace().join("docs")).unwrap().map(|entry| entry.unwrap());
         let files = docs.filter(|entry| entry.path().extension().is_some_and(|extension| extension == "md"));
-        let others = [README, "charts/dapr/README.md"].map(str::to_owned);
+        let others = ["README.md", "charts/dapr/README.md"].map(str::to_owned);
         files.map(|file| format!("docs/{}", file.file_name().display())).chain(others).collect()
     }
 

@@ -19,7 +19,7 @@ use release::dist::Dist;
 use release::registry::Registry;
 use tempfile::TempDir;
 
-use super::pages::{README, Step, TUTORIAL, is_as_shown, steps};
+use super::pages::{RELEASE_FILES, Step, TUTORIAL, is_as_shown, steps};
 
 /// What the pages name, and what is here instead.
 const HERE: [(&str, &str); 3] = [
@@ -108,21 +108,29 @@ impl Terminal {
         output(shell.env("HOME", home).env("PATH", format!("{}/bin:/usr/local/bin:/usr/bin:/usr/sbin", home.display())))
     }
 
+    /// Runs `make` in the repository, with the tools of this machine.
+    pub fn make(&self, arguments: &[&str]) -> Result<String> {
+        let (mut make, helm) = (Command::new("make"), self.cluster.helm());
+        make.args(arguments).current_dir(ours::workspace()).env_remove("MAKEFLAGS");
+        make.envs(helm.get_envs().chain(self.kind.get_envs()).filter_map(|(name, value)| Some((name, value?))));
+        output(make.env("PATH", format!("{}/bin:{}", self.home.path().display(), std::env::var("PATH")?)))
+    }
+
     /// Types the commands of a page, and compares what they print with what it shows.
     pub fn follow(&self, page: &str) -> Result<()> {
         steps(page)?.iter().try_for_each(|step| self.take(page, step))
     }
 
-    /// Follows the README from its first command to its last, and the tutorial where it says so.
-    pub fn follow_readme(&self) -> Result<()> {
-        let all = steps(README)?;
-        let checked = all.iter().rposition(|step| step.heading == "### Check").context("the README has no check")?;
+    /// Follows [`RELEASE_FILES`] from its first command to its last, and the tutorial where it says so.
+    pub fn try_release(&self) -> Result<()> {
+        let all = steps(RELEASE_FILES)?;
+        let checked = all.iter().rposition(|step| step.heading == "## Check").context("the page has no check")?;
         let (before, after) = all.split_at(checked + 1);
-        before.iter().try_for_each(|step| self.take(README, step))?;
+        before.iter().try_for_each(|step| self.take(RELEASE_FILES, step))?;
         // A user's shell keeps the `PATH` of that step.
         self.install(&self.folder().join("kubectl-dapr"))?;
         self.follow(TUTORIAL)?;
-        after.iter().try_for_each(|step| self.take(README, step))
+        after.iter().try_for_each(|step| self.take(RELEASE_FILES, step))
     }
 
     /// The same for the commands below one heading.

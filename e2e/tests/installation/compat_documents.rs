@@ -7,7 +7,7 @@ use anyhow::{Result, ensure};
 use cluster::access::Access;
 use cluster::{Cluster, wait_for};
 use e2e::compat::bundle::Bundle;
-use e2e::compat::pages::{INSTALL, INSTALLED, README, RELEASE, SECURITY, WITH_COMMANDS, steps};
+use e2e::compat::pages::{INSTALL, INSTALLED, RELEASE, RELEASE_FILES, SECURITY, WITH_COMMANDS, steps};
 use e2e::compat::terminal::{Terminal, remove_control_plane};
 use e2e::trial::objects::component;
 use e2e::trial::{Trial, with_namespace};
@@ -71,7 +71,7 @@ fn open(cluster: &Cluster) -> Result<Terminal> {
 }
 
 async fn install(terminal: &Terminal, access: &Access) -> Result<()> {
-    terminal.follow_section(README, "Install")?;
+    terminal.follow_section(RELEASE_FILES, "Install")?;
     // `helm --wait` returns a moment before the API server reaches the injector.
     wait_for("new pods get their sidecar", INJECTED, async || create_probe_pod(access, "documented").await.map(Some))
         .await

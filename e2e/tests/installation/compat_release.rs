@@ -11,7 +11,7 @@ use cluster::Cluster;
 use cluster::control_plane::helm::{NAMESPACE as SYSTEM, acceptance_values};
 use cluster::options::Up;
 use e2e::compat::bundle::Bundle;
-use e2e::compat::pages::{README, TUTORIAL};
+use e2e::compat::pages::{RELEASE_FILES, TUTORIAL};
 use e2e::compat::terminal::Terminal;
 use e2e::compat::{change_control_plane, control_plane_is_rolled_out, registry, values_file};
 use e2e::traffic::jobs::JobApp;
@@ -33,10 +33,10 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 
 e2e::tests! {
-    EMPTY_CLUSTER.with(&[LastRelease, Helm4]).about(SIDECARS_PEERS).reading(&[README, TUTORIAL]) => [
-        the_readme_leads_from_a_release_to_an_application_and_through_an_upgrade,
+    EMPTY_CLUSTER.with(&[LastRelease, Helm4]).about(SIDECARS_PEERS).reading(&[RELEASE_FILES, TUTORIAL]) => [
+        the_manual_leads_from_a_release_to_an_application_and_through_an_upgrade,
     ],
-    EMPTY_CLUSTER.about(&[Plugin]).reading(&[README]) => [the_static_manifest_installs_the_control_plane],
+    EMPTY_CLUSTER.about(&[Plugin]).reading(&[RELEASE_FILES]) => [the_static_manifest_installs_the_control_plane],
     EMPTY_CLUSTER.with(&[Crane, Cosign, Helm4]).about(&[]) => [
         a_published_release_is_signed_and_runs_from_its_registry,
     ],
@@ -45,7 +45,7 @@ e2e::tests! {
 
 const VERIFY: &str = "cosign verify --key cosign.pub --insecure-ignore-tlog";
 
-fn images_of_the_control_plane(cluster: &Cluster) -> Result<Vec<String>> {
+pub fn images_of_the_control_plane(cluster: &Cluster) -> Result<Vec<String>> {
     let images = "--output=jsonpath={.items[*].spec.template.spec.containers[*].image}";
     let images = cluster.kubectl(&["get", "deploy,statefulset", "--namespace", SYSTEM, images])?;
     let mut images: Vec<String> = images.split_whitespace().map(str::to_owned).collect();
@@ -61,12 +61,12 @@ fn runs_the_images_of(cluster: &Cluster, release: &Path) -> Result<()> {
     Ok(())
 }
 
-async fn the_readme_leads_from_a_release_to_an_application_and_through_an_upgrade() -> Result<()> {
-    with_namespace("release-readme", async |trial| {
+async fn the_manual_leads_from_a_release_to_an_application_and_through_an_upgrade() -> Result<()> {
+    with_namespace("release-manual", async |trial| {
         let (cluster, terminal) = (&trial.cluster, Terminal::in_release(&trial.cluster)?);
         // `compat_documents` uses Helm 3.
         terminal.install(&tool(&HELM_4, "helm")?)?;
-        terminal.follow_readme()?;
+        terminal.try_release()?;
         cluster::reset::remove_dapr(cluster)?;
 
         // While the version is unchanged, its images would have the current names, and no pod would be replaced.
@@ -77,13 +77,13 @@ async fn the_readme_leads_from_a_release_to_an_application_and_through_an_upgrad
             .await?;
         trial.wait_for_injection().await?;
         let (jobs, bundle) = (JobApp::start(trial).await?, Bundle::read(&trial.access).await?);
-        terminal.follow_section(README, "Upgrade")?;
+        terminal.follow_section(RELEASE_FILES, "Upgrade")?;
         runs_the_images_of(cluster, &terminal.folder())?;
         jobs.keeps_its_jobs().await?;
         ensure!(Bundle::read(&trial.access).await?.ca() == bundle.ca(), "the CA changed");
         trial.wait_for_injection().await?;
         for section in ["Check", "Uninstall"] {
-            terminal.follow_section(README, section)?;
+            terminal.follow_section(RELEASE_FILES, section)?;
         }
         ensure!(images_of_the_control_plane(cluster)?.is_empty(), "the control plane is still there");
         Ok(())
@@ -99,17 +99,17 @@ async fn the_static_manifest_installs_the_control_plane() -> Result<()> {
         terminal.run("kubectl apply --server-side --filename dapr.yaml")?;
         control_plane_is_rolled_out(&trial.cluster)?;
         trial.wait_for_injection().await?;
-        terminal.follow_section(README, "Check")
+        terminal.follow_section(RELEASE_FILES, "Check")
     })
     .await
 }
 
-fn tool(package: &programs::conda::Package, name: &str) -> Result<PathBuf> {
+pub fn tool(package: &programs::conda::Package, name: &str) -> Result<PathBuf> {
     Ok(package.install(&Cache::of_user()?)?.join(name))
 }
 
 /// Returns an address at which the nodes reach this port on loopback, as long as `tasks` exists.
-async fn open_to_nodes(cluster: &Cluster, port: u16, tasks: &mut JoinSet<()>) -> Result<SocketAddr> {
+pub async fn open_to_nodes(cluster: &Cluster, port: u16, tasks: &mut JoinSet<()>) -> Result<SocketAddr> {
     let listener = TcpListener::bind((cluster.nodes()?.host_address()?, 0)).await?;
     let address = listener.local_addr()?;
     tasks.spawn(async move {

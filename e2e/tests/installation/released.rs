@@ -12,7 +12,7 @@ use cluster::kind::loaded_images::IMAGES_FILE;
 use cluster::options::Up;
 use cluster::processes::{Program, TemporaryProcesses};
 use e2e::compat::change_control_plane;
-use e2e::compat::pages::{README, TUTORIAL};
+use e2e::compat::pages::{RELEASE_FILES, TUTORIAL};
 use e2e::compat::terminal::Terminal;
 use e2e::trial::with_namespace;
 use programs::cache::Cache;
@@ -27,7 +27,7 @@ use serde_json::Value;
 use testkit::free_port;
 
 e2e::tests! {
-    EMPTY_CLUSTER.released().reading(&[README, TUTORIAL]) => [the_readme_works_with_the_released_programs],
+    EMPTY_CLUSTER.released().reading(&[RELEASE_FILES, TUTORIAL]) => [the_manual_works_with_the_released_programs],
     WHOLE_CONTROL_PLANE.released() => [the_cluster_has_the_images_that_users_build],
     PROCESSES.released() => [the_released_programs_work_without_a_cluster],
     WHOLE_CONTROL_PLANE.released().with(&[OtherArchitecture]) => [
@@ -37,8 +37,8 @@ e2e::tests! {
     EMPTY_CLUSTER.released().with(&[CargoInstalled]) => [programs_from_cargo_install_name_their_commit_and_work],
 }
 
-fn the_readme_works_with_the_released_programs() -> Result<()> {
-    Terminal::in_release(&Cluster::current()?)?.follow_readme()
+fn the_manual_works_with_the_released_programs() -> Result<()> {
+    Terminal::in_release(&Cluster::current()?)?.try_release()
 }
 
 fn the_cluster_has_the_images_that_users_build() -> Result<()> {
