@@ -19,7 +19,8 @@ pub fn objects(document: Value) -> Vec<Value> {
     }
 }
 
-/// The workload with `patch` applied to its pod template.
+/// The workload with `patch` applied to its pod template, which first gets a volume for each of a StatefulSet's claim
+/// templates. If the patch does not fit, the result is the error's text.
 pub fn patched(workload: &Workload<'_>, patch: &Patch) -> Value {
     let mut object = workload.object.clone();
     if let Some(template) = object.pointer_mut(workload.template) {

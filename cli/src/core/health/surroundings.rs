@@ -31,7 +31,7 @@ impl Surroundings {
         Some(format!("the Service {namespace}/{name} {}", reasons[0]))
     }
 
-    /// The name of a NetworkPolicy that selects the pod and restricts its traffic in `direction`, which is `Ingress` or
+    /// The name of a NetworkPolicy that selects the pod and applies to its traffic in `direction`, which is `Ingress` or
     /// `Egress`.
     pub(super) fn policy(&self, pod: &Pod, direction: &str) -> Option<&str> {
         self.policies.iter().filter(|policy| namespace(&policy.metadata) == pod.namespace).find_map(|policy| {

@@ -123,9 +123,10 @@ impl Node {
         }
     }
 
-    /// Whether this node may become a candidate.
+    /// Whether this node may become a candidate. It may not while it stops or stores a vote, while its log is torn, or
+    /// while its store is barred or hangs.
     ///
-    /// It may not while another voter has a committed entry that it lacks. Normally it could not win then anyway. But
+    /// Nor may it while another voter has a committed entry that it lacks. Normally it could not win then anyway. But
     /// after a restore it could, and that entry would be lost.
     pub(crate) fn is_eligible(&self) -> bool {
         let store = self.store();

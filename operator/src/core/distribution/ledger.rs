@@ -115,7 +115,7 @@ impl Ledger {
         recent.map(|(name, record)| (Arc::clone(name), record.clone())).collect()
     }
 
-    /// Notes the outcome of the object's current revision, unless a further one is known already.
+    /// Notes the outcome of the object's current revision, unless this or a later [`Outcome`] is known already.
     pub fn note(&mut self, (kind, name): (ApiKind, &Arc<str>), revision: &Revision, outcome: Outcome, now: Uptime) {
         if self.outcome(kind, name, revision).is_some_and(|known| *known >= outcome) {
             return;

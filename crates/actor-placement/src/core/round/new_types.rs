@@ -35,8 +35,9 @@ impl Dissemination {
         self.send(streams, Order::NewTypes { version, table, types }, out);
     }
 
-    /// Whether this member of the round uses the current table, and runs no actors by it or by an earlier one. For any other
-    /// sidecar, a new leader could mistake the acknowledgement of the types for the end of its drain.
+    /// Whether this member of the round may be daprd 1.18, has no blocked types, uses the current table, and runs no actors
+    /// by it or by an earlier one. For any other sidecar, a new leader could mistake the acknowledgement of the types for
+    /// the end of its drain.
     fn is_new_host(&self, stream: &Stream) -> bool {
         let name = &stream.host.name;
         stream.in_round

@@ -1,7 +1,8 @@
 //! Answers the list calls of sidecars.
 //!
 //! A starting sidecar gets the newest version of each object, even if its Secrets are missing. A running one applies
-//! every difference, so it gets an object that lacks a Secret, or is on trial, in the version that it already has.
+//! every difference, so it gets an object that lacks a Secret, or is on trial, in the version that it already has. If
+//! that is unknown, the list is refused. A Configuration that lacks a Secret is always left out.
 
 use std::sync::Arc;
 
