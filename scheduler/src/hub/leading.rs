@@ -175,7 +175,7 @@ impl Hub {
             }
         }
         let has_connected = |replica: &u64| leader.reported.contains(replica) || self.followers.contains(*replica);
-        leader.hosts.awaits_follower = !self.parts.replica.node.followers().iter().all(has_connected);
+        leader.hosts.expects_follower = !self.parts.replica.node.followers().iter().all(has_connected);
         let known = self.hosts.borrow().clone();
         let replicas = leader.hosts.update(present, clock::read().uptime).unwrap_or(&known.replicas).clone();
         let ring_namespaces = self.parts.replica.machine.with(|state| state.actor_tables().ring_namespaces());

@@ -118,7 +118,7 @@ pub struct Hosts {
     silent: BTreeSet<Arc<str>>,
     /// Whether a follower answers the leader in Raft, but has not connected to it since the election, as when it is
     /// busy. Its address is unknown until then, so all replicas that have not connected get the longer grace period.
-    pub awaits_follower: bool,
+    pub expects_follower: bool,
     /// Whether a replica that has withdrawn is still in `published`.
     is_urgent: bool,
     /// Number of replicas in the configuration.
@@ -130,8 +130,8 @@ impl Hosts {
     /// Starts with the list that sidecars have already. `configured` is the number of replicas in the configuration.
     pub fn new(published: Addresses, configured: usize, now: Duration) -> Self {
         let last_seen = published.iter().map(|(address, listed)| (address.clone(), (listed.clone(), now))).collect();
-        let (silent, awaits_follower, is_urgent) = Default::default();
-        Self { published, last_seen, silent, awaits_follower, is_urgent, configured, started: now }
+        let (silent, expects_follower, is_urgent) = Default::default();
+        Self { published, last_seen, silent, expects_follower, is_urgent, configured, started: now }
     }
 
     /// Removes the replica at `address` with the next update, unless the list would become empty. That update skips the
@@ -159,7 +159,7 @@ impl Hosts {
             self.last_seen.insert(address, (listed, now));
         }
         self.last_seen.retain(|address, (_, seen)| {
-            let may_be_busy = self.silent.contains(address) || self.awaits_follower && *seen == self.started;
+            let may_be_busy = self.silent.contains(address) || self.expects_follower && *seen == self.started;
             now.saturating_sub(*seen) < if may_be_busy { GRACE_OF_SILENT } else { GRACE }
         });
         self.silent.retain(|address| self.last_seen.contains_key(address));
@@ -234,10 +234,10 @@ mod tests {
     #[test]
     fn a_new_leader_waits_longer_for_a_live_follower_and_then_drops_the_dead_leader_at_once() {
         let mut hosts = Hosts::new(list(&["a", "b", "dead"]), 3, at(0));
-        hosts.awaits_follower = true;
+        hosts.expects_follower = true;
         assert_eq!(hosts.update(list(&["a"]), at(4000)), None);
         assert_eq!(hosts.clone().update(list(&["a"]), at(6500)), Some(&list(&["a"])));
-        hosts.awaits_follower = false;
+        hosts.expects_follower = false;
         assert_eq!(hosts.update(list(&["a", "b"]), at(4100)), Some(&list(&["a", "b"])));
     }
 
