@@ -215,9 +215,9 @@ fn a_component_whose_errors_are_ignored_goes_to_all_at_once() {
     assert_eq!(replica.password("wrong"), "1 Updated, 2 Updated, 3 Updated");
 }
 
-/// A sidecar reloads for a Resiliency, and would then list the change that is held.
+/// A sidecar reloads for a Resiliency. It would then list the change that is held, or exit while it starts the Component.
 #[test]
-fn a_reload_waits_until_the_change_has_passed() {
+fn a_reload_waits_until_the_change_has_passed_and_started() {
     let (mut replica, kind) = (Replica::new(&json!({})), ApiKind::Resiliency);
     replica.index.subscribe(kind, &id(3), StreamId { number: 13, ..stream(3) }, replica.now);
     replica.password("wrong");
@@ -225,5 +225,6 @@ fn a_reload_waits_until_the_change_has_passed() {
     let raw = json!({ "metadata": { "name": "retries", "namespace": "shop", "resourceVersion": "1" }, "spec": {} });
     let stored = serde_json::from_value::<RawObject>(raw).unwrap().stored(kind).unwrap();
     assert_eq!(events(&replica.index.apply(kind, stored, replica.now)), "");
-    assert_eq!([replica.password("new"), replica.pass(8)], ["2 Updated", "3 Updated, 3 Created"]);
+    assert_eq!([replica.password("new"), replica.pass(8)], ["2 Updated", "3 Updated"]);
+    assert_eq!([replica.pass(4), replica.pass(1)], ["", "3 Created"]);
 }

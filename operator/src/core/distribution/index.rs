@@ -125,7 +125,10 @@ pub struct Index {
     ledger: Ledger,
     /// The Components whose newest version has not passed its trial, by name.
     trials: BTreeMap<Arc<str>, Trial>,
-    /// The sidecars that are due for a reload, which waits for the end of a trial.
+    /// The Components that running sidecars may still be starting, each with the end of its `initTimeout`. A reload
+    /// would cancel that start, and daprd would then exit.
+    initialising: BTreeMap<Arc<str>, Uptime>,
+    /// The sidecars that are due for a reload, which waits for the end of a trial and of such a start.
     deferred: BTreeSet<SidecarId>,
 }
 
@@ -138,6 +141,7 @@ impl Index {
             sidecars: Sidecars::default(),
             ledger,
             trials: BTreeMap::new(),
+            initialising: BTreeMap::new(),
             deferred: BTreeSet::new(),
         }
     }

@@ -180,8 +180,7 @@ impl Index {
         let Some((change, version)) = self.difference(kind, id, name) else {
             return;
         };
-        // A sidecar that reloads lists its Components like a starting one.
-        if change != Change::Deleted && self.would_start_untried(id) {
+        if change != Change::Deleted && self.must_not_reload(id) {
             self.deferred.insert(id.clone());
             return;
         }

@@ -22,10 +22,11 @@ use crate::core::reporting::object_problem::{ObjectProblem, ProblemReport};
 impl Index {
     /// Whether a trial depends on the time, so that [`Index::advance`] must be called several times a second.
     pub fn is_trying(&self) -> bool {
-        self.trials.values().any(|trial| trial.canary().is_some() || !trial.starters.is_empty())
+        !self.initialising.is_empty()
+            || self.trials.values().any(|trial| trial.canary().is_some() || !trial.starters.is_empty())
     }
 
-    /// Passes the changes with which a sidecar has lived on.
+    /// Passes the changes with which a sidecar has lived on, and sends the reloads that need not wait any more.
     pub fn advance(&mut self, now: Uptime) -> Effects {
         let (mut effects, mut passed) = (Effects::at(now), Vec::new());
         for (name, trial) in &mut self.trials {
@@ -43,6 +44,9 @@ impl Index {
         }
         for name in passed {
             self.pass(&name, &mut effects);
+        }
+        if self.initialising.extract_if(.., |_, until| *until <= now).count() > 0 {
+            self.send_deferred(&mut effects);
         }
         effects
     }
@@ -220,9 +224,10 @@ impl Index {
         is_in_scope && is_change && !trial.unfit.contains(&connection) && (is_recent || !trial.is_of_actor_store())
     }
 
-    /// Whether a reload would give the sidecar a Component that has not passed its trial, or that may need one once its
-    /// Secret is fetched. A sidecar that ignores the change is not protected, because it may never get a verdict.
-    pub(super) fn would_start_untried(&self, id: &SidecarId) -> bool {
+    /// Whether a reload would cancel the start of a Component in the sidecar, or give it one that has not passed its
+    /// trial or may need one once its Secret is fetched. A sidecar that ignores the change is not protected,
+    /// because it may never get a verdict.
+    pub(super) fn must_not_reload(&self, id: &SidecarId) -> bool {
         let streams = || self.sidecars.get(id).into_iter().flat_map(|sidecar| sidecar.streams(Component));
         let is_past = |trial: &Trial, connection| {
             trial.running.get(&connection) == Some(&Running::Newest) || trial.unfit.contains(&connection)
@@ -230,6 +235,7 @@ impl Index {
         self.objects.entries(Component).iter().filter(|(_, entry)| entry.is_for(&id.app_id)).any(|(name, entry)| {
             let trial = self.trials.get(name).filter(|trial| trial.is_new_to(&id.app_id));
             entry.state == State::Waiting
+                || self.initialising.contains_key(name)
                 || trial.is_some_and(|trial| !streams().any(|stream| is_past(trial, stream.connection)))
         })
     }
@@ -253,14 +259,19 @@ impl Index {
         }
     }
 
-    fn send_to_canary(&self, trial: &mut Trial, id: SidecarId, connection: u64, effects: &mut Effects) {
+    fn send_to_canary(&mut self, trial: &mut Trial, id: SidecarId, connection: u64, effects: &mut Effects) {
         let streams = self.sidecars.get(&id).into_iter().flat_map(|sidecar| sidecar.streams(Component));
         for stream in streams.filter(|stream| stream.connection == connection) {
             self.send_newest(trial, &id, stream, effects);
         }
+        self.note_initialising(trial, effects.now);
         trial.running.insert(connection, Running::Newest);
         trial.starters.remove(&connection);
         trial.stage = Stage::Trying(Canary::new(id, connection, trial.is_of_actor_store(), effects.now));
+    }
+
+    fn note_initialising(&mut self, trial: &Trial, now: Uptime) {
+        self.initialising.insert(trial.newest.name().into(), now.saturating_add(trial.startup.init_timeout));
     }
 
     fn send_newest(&self, trial: &Trial, id: &SidecarId, stream: StreamId, effects: &mut Effects) {
@@ -277,8 +288,12 @@ impl Index {
     /// Ends a trial, and sends its version to all sidecars that lack it.
     fn pass(&mut self, name: &Arc<str>, effects: &mut Effects) {
         let Some(trial) = self.trials.remove(name) else { return };
+        let before = effects.events.len();
         for (id, stream) in self.component_streams() {
             self.send_newest(&trial, id, stream, effects);
+        }
+        if effects.events.len() > before {
+            self.note_initialising(&trial, effects.now);
         }
         if self.ledger.outcome(Component, name, &trial.revision).is_some() {
             self.ledger.note((Component, name), &trial.revision, Outcome::Passed, effects.now);
