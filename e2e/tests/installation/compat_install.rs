@@ -67,7 +67,8 @@ async fn make_install_installs_upgrades_and_refuses() -> Result<()> {
         let (port, mut forwarding) = (free_port(), JoinSet::new());
         let (_running, host) = (registry::start(port)?, format!("127.0.0.1:{port}"));
         cluster.nodes()?.mirror(&host, open_to_nodes(cluster, port, &mut forwarding).await?)?;
-        user.install(&[&format!("REGISTRY={host}/dapr")])?;
+        let registry = format!("REGISTRY={host}/dapr");
+        user.install(&[&registry])?;
         user.runs_pinned_images_of(&host)?;
         jobs.keeps_its_jobs().await?;
         ensure!(user.helm(&["get", "values"])?.contains("logAsJson: true"), "the values were not kept");
@@ -78,7 +79,7 @@ async fn make_install_installs_upgrades_and_refuses() -> Result<()> {
 
         user.is_refused(&["CONTEXT="], "the contexts of your kubeconfig")?;
         let tag = values_file(&json!({ "global": { "controlPlane": { "tag": "old" } } }))?;
-        user.is_refused(&[&format!("VALUES={}", tag.path().display())], "instead of the one that is built")?;
+        user.is_refused(&[&registry, &format!("VALUES={}", tag.path().display())], "instead of the one that is built")?;
         let release = ["label", "secrets", "--namespace", SYSTEM, "--selector=owner=helm", "--overwrite"];
         cluster.kubectl(&[&release[..], &["daprcp-commit=0123456789ab"]].concat())?;
         user.is_refused(&[], "which these sources do not include")?;
