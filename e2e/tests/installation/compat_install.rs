@@ -80,6 +80,9 @@ async fn make_install_installs_upgrades_and_refuses() -> Result<()> {
         user.is_refused(&["CONTEXT="], "the contexts of your kubeconfig")?;
         let tag = values_file(&json!({ "global": { "controlPlane": { "tag": "old" } } }))?;
         user.is_refused(&[&registry, &format!("VALUES={}", tag.path().display())], "instead of the one that is built")?;
+        let labels =
+            cluster.kubectl(&["get", "secrets", "--namespace", SYSTEM, "--selector=owner=helm", "--show-labels"])?;
+        ensure!(labels.contains("daprcp-commit="), "the release does not name its commit: {labels}");
         let release = ["label", "secrets", "--namespace", SYSTEM, "--selector=owner=helm", "--overwrite"];
         cluster.kubectl(&[&release[..], &["daprcp-commit=0123456789ab"]].concat())?;
         user.is_refused(&[], "which these sources do not include")?;

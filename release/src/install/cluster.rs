@@ -61,12 +61,15 @@ impl Cluster {
         }
         let ask = |question: &[&str]| json(self.helm(release).args(question).args([&release.name, "--output=json"]));
         let (last, revisions) = (ask(&["get", "metadata"])?, ask(&["history"])?);
+        // Helm 3 does not print the labels of a release.
+        let selector = format!("--selector=owner=helm,status=deployed,name={}", release.name);
+        let stored = self.list(&["secrets", "--namespace", &release.namespace, &selector])?;
         let text = |value: &Value| value.as_str().map(str::to_owned);
         let has_run = |revision: &Value| revision["status"] == "deployed" || revision["status"] == "superseded";
         Ok(Some(History {
             chart: text(&last["chart"]).unwrap_or_default(),
             version: text(&last["version"]).unwrap_or_default(),
-            commit: text(&last["labels"][COMMIT_LABEL]),
+            commit: stored.first().and_then(|secret| text(&secret["metadata"]["labels"][COMMIT_LABEL])),
             was_deployed: revisions.as_array().into_iter().flatten().any(has_run),
             values: ask(&["get", "values"])?,
         }))
