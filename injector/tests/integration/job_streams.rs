@@ -12,7 +12,7 @@ fn streams(flags: &[&str], tag: &str, mut annotations: Value) -> Vec<String> {
     let pod = dapr_pod(&annotations, &json!({"containers": [{"name": "app"}]}));
     let patched = patched(&pod, &answered(&config(&chart_env(), flags).unwrap(), &pod, &[]));
     let words: Vec<_> =
-        patched["spec"]["containers"][1]["args"].as_array().unwrap().iter().flat_map(Value::as_str).collect();
+        patched["spec"]["containers"][1]["args"].as_array().unwrap().iter().filter_map(Value::as_str).collect();
     let line = words.join(" ");
     line.split("--scheduler-job-streams").skip(1).map(|rest| rest[1..2].to_owned()).collect()
 }

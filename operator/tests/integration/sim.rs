@@ -175,8 +175,7 @@ fn play(world: &mut World, step: &Step) {
             world.delete(&(NAMESPACES[namespace].to_owned(), ApiKind::ALL[kind], CONFIGURATIONS[name].to_owned()));
         }
         Step::Secret { namespace, name, keys, value } => {
-            let data = [&[][..], &["k1"], &["k1", "k2"], &["k1", "k2"]][keys];
-            let data: BTreeMap<String, u32> = data.iter().map(|key| ((*key).to_owned(), value)).collect();
+            let data: BTreeMap<_, _> = ["k1", "k2"].iter().take(keys).map(|key| ((*key).to_owned(), value)).collect();
             world.set_secret(NAMESPACES[namespace], ["s1", "s2"][name], (keys > 0).then_some(data));
         }
         Step::Start { release, namespace, app, configuration } => {

@@ -131,5 +131,9 @@ fn slowest_probe(replicas: &[&Server], is_over: &AtomicBool) -> Duration {
         drop(http::get(LOOPBACK, replica.ports.health, "/healthz"));
         asked.elapsed()
     };
-    replicas.iter().cycle().take_while(|_| !is_over.load(Ordering::Relaxed)).map(probe).max().unwrap_or_default()
+    let mut slowest = Duration::ZERO;
+    while !is_over.load(Ordering::Relaxed) {
+        slowest = replicas.iter().map(probe).fold(slowest, Duration::max);
+    }
+    slowest
 }
