@@ -102,18 +102,23 @@ impl Terminal {
         let commands = &["helm install ", "helm upgrade "].into_iter().fold(commands.to_owned(), with_sidecar);
         let mut shell = Command::new("timeout");
         shell.args([ENDS, "bash", "-euo", "pipefail", "-c", commands]).current_dir(self.folder()).env_clear();
-        let helm = self.cluster.helm();
-        shell.envs(helm.get_envs().chain(self.kind.get_envs()).filter_map(|(name, value)| Some((name, value?))));
+        self.point_to_cluster(&mut shell);
         let home = self.home.path();
         output(shell.env("HOME", home).env("PATH", format!("{}/bin:/usr/local/bin:/usr/bin:/usr/sbin", home.display())))
     }
 
     /// Runs `make` in the repository, with the tools of this machine.
     pub fn make(&self, arguments: &[&str]) -> Result<String> {
-        let (mut make, helm) = (Command::new("make"), self.cluster.helm());
+        let mut make = Command::new("make");
         make.args(arguments).current_dir(ours::workspace()).env_remove("MAKEFLAGS");
-        make.envs(helm.get_envs().chain(self.kind.get_envs()).filter_map(|(name, value)| Some((name, value?))));
+        self.point_to_cluster(&mut make);
         output(make.env("PATH", format!("{}/bin:{}", self.home.path().display(), std::env::var("PATH")?)))
+    }
+
+    /// Gives a command the variables by which Helm, kubectl and kind find the local cluster.
+    fn point_to_cluster(&self, command: &mut Command) {
+        let helm = self.cluster.helm();
+        command.envs(helm.get_envs().chain(self.kind.get_envs()).filter_map(|(name, value)| Some((name, value?))));
     }
 
     /// Types the commands of a page, and compares what they print with what it shows.
