@@ -62,7 +62,8 @@ impl Dist {
         Ok(())
     }
 
-    /// `programs` has the folder with the services for each architecture. A node that imports an archive gets the `tag`.
+    /// Writes an archive for each service, and returns the digests of the images. `programs` has the folder with the
+    /// services for each architecture. A node that imports an archive has its image under `tag`.
     pub(crate) fn write_images(
         &self,
         programs: &[(Architecture, PathBuf)],

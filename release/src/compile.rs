@@ -28,12 +28,12 @@ pub struct Programs {
     pub sample: PathBuf,
 }
 
-/// Builds the programs of these packages, and returns their folder.
+/// Builds the programs of these packages as for a release, and returns their folder.
 pub fn compile(names: &[&str], architecture: Architecture) -> Result<PathBuf> {
     compile_in("release", names, architecture)
 }
 
-/// The same with another profile of cargo.
+/// Builds the programs of these packages with this profile of cargo, and returns their folder.
 pub fn compile_in(profile: &str, names: &[&str], architecture: Architecture) -> Result<PathBuf> {
     let mut build = static_build(names, architecture)?;
     build.args(["--profile", profile]).envs(commit().map(|commit| (COMMIT_VARIABLE, commit)));

@@ -53,7 +53,8 @@ pub struct Install {
 }
 
 impl Install {
-    /// The build takes long, so whatever can be refused is refused before.
+    /// Builds the images, and installs or upgrades the chart. The build takes long, so the cluster, its release and the
+    /// values are checked before it.
     pub fn run(&self) -> Result<()> {
         let cluster = Cluster::of(&self.context)?;
         let nodes = Nodes::of(&cluster.nodes()?)?;
@@ -103,7 +104,7 @@ impl Install {
         self.programs.clone().map_or_else(|| compile_in(PROFILE, packages, architecture), Ok)
     }
 
-    /// The image also gets a tag that no other image has, because some registries delete untagged images.
+    /// Pushes a service's image with a tag that no other image has, because some registries delete untagged images.
     fn push(&self, archive: &Path, service: &str, digest: &str) -> Result<()> {
         let crane = CRANE.install(&Cache::of_user()?)?.join("crane");
         let short = digest.trim_start_matches("sha256:");

@@ -6,7 +6,7 @@ use std::sync::OnceLock;
 use anyhow::{Context, Result, ensure};
 use programs::ours::workspace;
 
-/// Leads from the folder of a release to an installation, and through an upgrade.
+/// The page that leads from the folder of a release to an installation, and through an upgrade.
 pub const RELEASE_FILES: &str = "docs/release-files.md";
 /// Needs an installed control plane, and the plugin.
 pub const TUTORIAL: &str = "docs/tutorial.md";

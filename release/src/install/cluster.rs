@@ -53,7 +53,7 @@ impl Cluster {
         Ok(serde_json::from_value(list["items"].take())?)
     }
 
-    /// `None` if Helm has no such release, or has uninstalled it.
+    /// Reads what Helm has stored of the release. `None` if Helm has no such release, or has uninstalled it.
     pub fn history(&self, release: &Release) -> Result<Option<History>> {
         let listed = json(self.helm(release).args(["list", "--deployed", "--failed", "--pending", "--output=json"]))?;
         if !listed.as_array().into_iter().flatten().any(|it| it["name"] == *release.name) {

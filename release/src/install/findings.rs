@@ -26,7 +26,7 @@ const OWNERS: [(&str, &str); 4] = [
 ];
 
 pub struct Nodes {
-    /// Those of the nodes with Linux, as far as the control plane runs on them.
+    /// The architectures of the Linux nodes, without those for which the control plane cannot be built.
     pub architectures: BTreeSet<Architecture>,
     pub kind: Option<Kind>,
 }
@@ -53,9 +53,9 @@ pub struct Release {
 pub struct History {
     pub chart: String,
     pub version: String,
-    /// The commit from which `make install` last built it.
+    /// The commit from which `make install` last built the release.
     pub commit: Option<String>,
-    /// False if every attempt to install it has failed.
+    /// False if every attempt to install the release has failed.
     pub was_deployed: bool,
     /// The values that the user has set.
     pub values: Value,
