@@ -38,7 +38,7 @@ jobs:
           persist-credentials: false
       - uses: ./.github/actions/tools
       # All shards share one cache, because a repository may keep only 10 GB. It has what takes long and rarely changes.
-      - uses: actions/cache@0057852bfaa89a56745cba8c7296529d2fc39830 # v4.3.0
+      - uses: actions/cache@9255dc7a253b0ccc959486e2bca901246202afeb # v5.0.1
         if: matrix.target == 'test-compat'
         with:
           path: |
@@ -47,7 +47,7 @@ jobs:
             target/cluster
           key: long-tests-${{ hashFiles('Cargo.*', 'rust-toolchain.toml', 'e2e/**/*.sum') }}
           restore-keys: long-tests-
-      - uses: actions/cache@0057852bfaa89a56745cba8c7296529d2fc39830 # v4.3.0
+      - uses: actions/cache@9255dc7a253b0ccc959486e2bca901246202afeb # v5.0.1
         if: matrix.target == 'test-compat'
         with:
           path: ~/.cache/dapr-control-plane/former-control-plane-*

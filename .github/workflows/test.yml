@@ -21,7 +21,7 @@ jobs:
           persist-credentials: false
       - uses: ./.github/actions/tools
       # `.ci/run` builds in a copy of the checkout inside this cache, where unchanged files keep their times.
-      - uses: actions/cache@0057852bfaa89a56745cba8c7296529d2fc39830 # v4.3.0
+      - uses: actions/cache@9255dc7a253b0ccc959486e2bca901246202afeb # v5.0.1
         with:
           path: |
             ~/.cache/dapr-control-plane

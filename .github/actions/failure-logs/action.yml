@@ -11,7 +11,7 @@ runs:
   steps:
     - shell: bash
       run: .ci/pack-logs "$RUNNER_TEMP/logs.tar.gz"
-    - uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02 # v4.6.2
+    - uses: actions/upload-artifact@b7c566a772e6b6bfb58ed0dc250532a479d7789f # v6.0.0
       with:
         name: ${{ inputs.name }}-${{ github.run_attempt }}
         path: ${{ runner.temp }}/logs.tar.gz
