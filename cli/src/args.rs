@@ -76,7 +76,7 @@ pub enum Command {
         #[command(flatten)]
         output: Output,
     },
-    /// List jobs and reminders, how late they are, and those that were given up.
+    /// List jobs and reminders, how late they are, and those whose retries are exhausted.
     Jobs {
         /// Only the jobs of this app, and the reminders of its actor types.
         #[arg(long, value_name = "APP_ID")]

@@ -132,7 +132,7 @@ impl Metrics {
         registry.register("dapr_operator_reports_dropped", dropped, metrics.reports_dropped.clone());
         let overdue = "Connections closed because their sidecar did not read, and old versions filled the memory";
         registry.register("dapr_operator_connections_overdue", overdue, metrics.connections_overdue.clone());
-        let held = "Calls that wait for resources or Secrets";
+        let held = "Lists of sidecars that are in progress";
         registry.register("dapr_operator_held_calls", held, metrics.held_calls.clone());
         let delivery = "Seconds from a change on the watch to the event on a stream";
         registry.register("dapr_operator_event_delivery_seconds", delivery, metrics.event_delivery.clone());

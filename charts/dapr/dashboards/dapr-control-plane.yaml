@@ -95,7 +95,7 @@ rows:
       delivered: sum(rate(dapr_scheduler_jobs_triggered_total[$__rate_interval]))
       failed: sum(rate(dapr_scheduler_jobs_failed_total[$__rate_interval]))
       undelivered: sum(rate(dapr_scheduler_jobs_undelivered_total[$__rate_interval]))
-      given up: sum(rate(dapr_scheduler_jobs_given_up_total[$__rate_interval]))
+      retries exhausted: sum(rate(dapr_scheduler_jobs_given_up_total[$__rate_interval]))
   - title: Time from delivery to result, p99
     unit: ms
     queries:

@@ -33,7 +33,7 @@ impl HealthMetrics {
         let r = registry.sub_registry_with_prefix("dapr_scheduler");
         r.register("store_damaged", "1 while the store of this replica is corrupt", health.damaged.clone());
         r.register("store_health", "1 for the state that the store of this replica is in", health.state.clone());
-        let help = "When this replica last gave up a torn write that may have been acknowledged; 0 if never";
+        let help = "When this replica last dropped a torn write that may have been acknowledged; 0 if never";
         r.register("store_possible_loss_timestamp_seconds", help, health.possible_loss.clone());
         let help = "Duration of an append to the log of this replica, including fsync";
         r.register("raft_append_seconds", help, health.appends.clone());

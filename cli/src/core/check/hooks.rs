@@ -39,7 +39,7 @@ pub fn unfinished_upgrade(facts: &Facts) -> Option<Verdict> {
 pub fn unfinished_job(facts: &Facts) -> Option<Verdict> {
     let job = facts.hooks.iter().find(|job| job.status.as_ref().is_none_or(|it| it.completion_time.is_none()))?;
     let (job, namespace) = (name(&job.metadata), &facts.namespace);
-    let fix = format!("if Helm has given up, its log tells why: kubectl logs -n {namespace} job/{job}");
+    let fix = format!("if Helm has timed out, its log tells why: kubectl logs -n {namespace} job/{job}");
     Some(Verdict::note(&format!("the hook {job} has not finished"), &fix, LINK))
 }
 

@@ -100,7 +100,7 @@ pub fn view(jobs: &[GivenUp], max: usize, now: Timestamp) -> Vec<Block> {
     let columns = &["namespace", "app", "actor", "name", "lost", "attempts", "last failure", "error"];
     let rows = jobs.iter().take(max).map(|job| job.cells(now)).collect();
     let rest = (jobs.len() > max).then(|| Block::note(format!("These are the last {max} of {}.", jobs.len())));
-    [Block::Heading("Given up".into()), Block::Table { columns, rows }].into_iter().chain(rest).collect()
+    [Block::Heading("Retries exhausted".into()), Block::Table { columns, rows }].into_iter().chain(rest).collect()
 }
 
 #[cfg(test)]

@@ -117,7 +117,7 @@ fn given_up(app: &Subject<'_>) -> Option<Cause> {
     let what = if lost.is_gone { title } else { format!("{} of {title}", count(lost.ticks_in_a_row as usize, "tick")) };
     let others = if noted.len() > 1 { format!(", and {} more", noted.len() - 1) } else { String::new() };
     let error = lost.error_in(app.running().filter_map(Running::log)).map(|error| format!(": {error}"));
-    let message = format!("the scheduler has given up {what}{others}{}", error.unwrap_or_default());
+    let message = format!("retries are exhausted for {what}{others}{}", error.unwrap_or_default());
     let fix = format!(
         "correct the app's handler, or give the job a failure policy with more retries; `{}` lists them",
         list(app)

@@ -282,6 +282,6 @@ impl<'a> Subject<'a> {
             Ok(jobs) => jobs.given_up_not_known.clone()?,
             Err(reason) => reason.to_string(),
         };
-        Some(format!("whether the jobs that have failed were given up: {reason}"))
+        Some(format!("whether the failed jobs have exhausted their retries: {reason}"))
     }
 }

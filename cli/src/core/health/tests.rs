@@ -349,7 +349,7 @@ fn a_job_that_was_given_up_is_a_fault_only_if_its_last_three_ticks_were() {
         })
     };
     let words = shop(3, 9, 7200).is(Health::Degraded, "JobsGivenUp");
-    assert!(words.contains("has given up 3 ticks of the job wake: no route"), "{words}");
+    assert!(words.contains("retries are exhausted for 3 ticks of the job wake: no route"), "{words}");
     shop(2, 9, 10).is(Health::Healthy, "(JobsGivenUp)");
     shop(3, 10, 10).is(Health::Healthy, "(JobsGivenUp)");
     shop(3, 10, 3600).is(Health::Healthy, "");
