@@ -1,6 +1,6 @@
 //! Decides whether it is safe to evict a pod now, from the state of its controller's other pods and from the outcome of
 //! earlier evictions. A reason against an eviction is a [`Hazard`]. Whether a hazard prevents the eviction depends on
-//! the eviction's purpose (docs/restart.md#pods-that-are-exempt-from-eviction).
+//! the eviction's purpose (docs/internals/operator.md#exemptions-from-eviction).
 //!
 //! The modules `watchdog`, `old_roots` and `stranded` decide which pods should be evicted in the first place.
 
