@@ -2,8 +2,8 @@
 //! UPDATE, UNLOCK) sends the new table to the sidecars.
 //!
 //! In a quiet namespace the first change starts a round at once. During a burst the delay grows from round to round, up
-//! to 1 s, but ends early when no change arrives for half of it. The delay is also cut short with the aim of removing a
-//! host that left from the table within [`DEPARTURE_BOUND`].
+//! to 1 s, but ends early when the changes pause. The delay is also cut short with the aim of removing a host
+//! that left from the table within [`DEPARTURE_BOUND`].
 
 use std::time::Duration;
 
@@ -18,12 +18,18 @@ const QUIET: Duration = Duration::from_secs(1);
 const STEPS: [Duration; 3] = [Duration::ZERO, Duration::from_millis(250), Duration::from_secs(1)];
 /// Minimum part of [`DEPARTURE_BOUND`] that is reserved for the LOCK phase.
 const LEAST_MARGIN: Duration = Duration::from_millis(10);
+/// From this many pending changes on, their rate shows how long a pause must be to end the burst.
+const MANY: u32 = 8;
+/// That pause is this many times the mean time between two changes.
+const GAPS: u32 = 5;
 
 #[derive(Clone, Debug, Default)]
 pub(in crate::core) struct AdaptiveDelay {
     /// Index of the current delay in [`STEPS`].
     step: usize,
     last_change: Option<Moment>,
+    /// The time of the first change since the start of the last round, and the number of changes since then.
+    pending: Option<(Moment, u32)>,
     /// Part of [`DEPARTURE_BOUND`] that is reserved for the LOCK phase, estimated from the last round.
     margin: Duration,
 }
@@ -35,11 +41,13 @@ impl AdaptiveDelay {
             self.step = 0;
         }
         self.last_change = Some(now);
+        self.pending = Some(self.pending.map_or((now, 1), |(first, count)| (first, count.saturating_add(1))));
     }
 
     /// Records that a round has started, so that the next one of this burst is delayed longer.
     pub fn started(&mut self) {
         self.step = (self.step + 1).min(STEPS.len() - 1);
+        self.pending = None;
     }
 
     /// Records how long the LOCK phase took, as an estimate for the next one.
@@ -51,12 +59,19 @@ impl AdaptiveDelay {
     /// earliest time at which a host left or lost actor types.
     pub fn due(&self, oldest: Moment, oldest_departure: Option<Moment>) -> Moment {
         let step = STEPS[self.step];
-        let paused = self.last_change.unwrap_or(oldest) + step / 2;
+        let paused = self.last_change.unwrap_or(oldest) + self.pause().min(step / 2);
         let due = (oldest + step).min(paused);
         match oldest_departure {
             Some(left) => due.min(left + DEPARTURE_BOUND.saturating_sub(self.margin.max(LEAST_MARGIN))),
             None => due,
         }
+    }
+
+    /// The time without a change that ends a dense burst, as when all sidecars reconnect. It is at least as long as a
+    /// LOCK phase, so that expensive rounds stay rare. Unlimited while too few changes are pending to tell their rate.
+    fn pause(&self) -> Duration {
+        let Some(((first, count @ MANY..), last)) = self.pending.zip(self.last_change) else { return Duration::MAX };
+        ((last - first) * GAPS / (count - 1)).max(self.margin).max(LEAST_MARGIN)
     }
 }
 
@@ -90,6 +105,20 @@ mod tests {
         wait.started();
         wait.changed(at(300));
         assert_eq!(wait.due(at(300), None), at(800));
+    }
+
+    #[test]
+    fn a_dense_burst_ends_after_five_of_its_gaps_but_not_within_a_lock_phase() {
+        let due_after = |changes: u64, lock_ms| {
+            let mut wait = AdaptiveDelay::default();
+            wait.changed(at(0));
+            wait.started();
+            wait.started();
+            wait.locked(Duration::from_millis(lock_ms));
+            (1..=changes).for_each(|change| wait.changed(at(change * 10)));
+            wait.due(at(10), None)
+        };
+        assert_eq!([due_after(7, 0), due_after(8, 0), due_after(8, 200)], [at(570), at(130), at(340)]);
     }
 
     #[test]
