@@ -96,7 +96,7 @@ start "$patch_of_1_18"
 edit "-module=$dapr/pkg"
 finish 1.18 -tags=before_1_19 ./policy
 
-start 1.19.0
+start 1.19.3
 edit "-module=$dapr/pkg"
 replace "$durabletask" v0.12.1
 replace github.com/dapr/components-contrib v1.18.0

@@ -40,7 +40,7 @@ pub struct Release {
 
 /// The release whose control plane this project replaces. Its scheduler has the job library of 1.18.3 here.
 pub const V1_19: Release = Release {
-    version: "1.19.0",
+    version: "1.19.3",
     folder: "upstream-1.19",
     is_measured: true,
     module_files: "go",
@@ -113,7 +113,7 @@ pub enum Part {
 }
 
 /// The name of the image with [`Part::PlacementHost`], which a pod can name as its sidecar.
-pub const PLACEMENT_HOST_IMAGE: &str = "localhost/fuse/placement-host:1.19.0";
+pub const PLACEMENT_HOST_IMAGE: &str = "localhost/fuse/placement-host:1.19.3";
 
 pub fn placement_host_image(cache: &Cache) -> Result<Image> {
     let program = V1_19.build(cache, Part::PlacementHost)?.join("placement-host");
