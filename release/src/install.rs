@@ -12,6 +12,7 @@ use clap::Args;
 use provision::cache::Cache;
 use provision::conda::CRANE;
 use provision::progress::say;
+use serde_json::Value;
 
 use self::cluster::{Cluster, is_in_history};
 use self::findings::{Nodes, Release};
@@ -52,9 +53,16 @@ pub struct Install {
     pub programs: Option<PathBuf>,
 }
 
+/// A release that the chart may replace, with its workloads and the objects that it would get.
+struct Examined {
+    release: Release,
+    running: Vec<Value>,
+    rendered: Vec<Value>,
+}
+
 impl Install {
     /// Builds the images, and installs or upgrades the chart. The build takes long, so the cluster, its release and the
-    /// values are checked before it.
+    /// values are also checked before it.
     pub fn run(&self) -> Result<()> {
         let cluster = Cluster::of(&self.context)?;
         let nodes = Nodes::of(&cluster.nodes()?)?;
@@ -64,30 +72,25 @@ impl Install {
             "{} is no cluster of kind, so its nodes need a registry: add REGISTRY=registry.example.com/dapr",
             self.context
         );
+        kind.map(|_| cluster::kind_program()).transpose()?;
         let scratch = tempfile::tempdir()?;
         let dist = Dist { revision: self.revision, ..Dist::of(self.registry.clone(), scratch.path().into()) };
-        let running = cluster.workloads()?;
-        let mut release = Release::of(&running, &self.namespace)?;
-        release.history = cluster.history(&release)?;
-        release.ensure_upgradable(&dist.rising_version(), is_in_history)?;
-        let render = |digests: &BTreeMap<&str, String>| {
-            chart::write(&dist, digests, &dist.folder)?;
-            let rendered = cluster.render(&release, &dist.folder.join(dist.chart_package()), &self.values)?;
-            findings::ensure_own_images(&rendered, &self.registry, digests).map(|()| rendered)
-        };
-        render(&CONTROL_PLANE.map(|service| (service, format!("sha256:{:064}", 0))).into())?;
+        let placeholders = CONTROL_PLANE.map(|service| (service, format!("sha256:{:064}", 0))).into();
+        let Examined { release, .. } = self.examine(&cluster, &dist, &placeholders)?;
 
         let plugin = self.build(&[plugin::PACKAGE], Architecture::HOST)?.join("kubectl-dapr");
-        let dapr = |arguments: &[&str]| cluster.run_plugin(&plugin, &release, arguments);
-        dapr(&["check", "--pre"]).context("nothing was changed")?;
+        cluster.run_plugin(&plugin, &release, &["check", "--pre"]).context("nothing was changed")?;
         let built = nodes.architectures.iter().map(|it| Ok((*it, self.build(&CONTROL_PLANE, *it)?)));
         let digests = dist.write_images(&built.collect::<Result<Vec<_>>>()?, LOADED_TAG, &dist.folder)?;
-        findings::ensure_same_replicas(&running, &render(&digests)?)?;
         for (service, digest) in &digests {
             let archive = dist.folder.join(archive_of(service));
             kind.map_or_else(|| self.push(&archive, service, digest), |kind| cluster::load(kind, &archive))?;
         }
 
+        // Somebody may have changed the release or its values during the build.
+        let Examined { release, running, rendered } = self.examine(&cluster, &dist, &digests)?;
+        findings::ensure_same_replicas(&running, &rendered)?;
+        let dapr = |arguments: &[&str]| cluster.run_plugin(&plugin, &release, arguments);
         if let Some(backups) = self.backups.as_ref().filter(|_| release.was_deployed()) {
             std::fs::create_dir_all(backups).with_context(|| format!("create {}", backups.display()))?;
             let folder = backups.join(format!("before-upgrade-{}", UNIX_EPOCH.elapsed()?.as_secs()));
@@ -97,6 +100,18 @@ impl Install {
         cluster.upgrade(&release, &dist.folder.join(dist.chart_package()), &self.values, commit())?;
         say(format!("installed; to use `kubectl dapr`, copy {} to a directory in your PATH", plugin.display()));
         dapr(&["check"])
+    }
+
+    /// Packages the chart with these digests, and reads the cluster's release. Fails if the chart must not replace it.
+    fn examine(&self, cluster: &Cluster, dist: &Dist, digests: &BTreeMap<&str, String>) -> Result<Examined> {
+        let running = cluster.workloads()?;
+        let mut release = Release::of(&running, &self.namespace)?;
+        release.history = cluster.history(&release)?;
+        release.ensure_upgradable(&dist.rising_version(), is_in_history)?;
+        chart::write(dist, digests, &dist.folder)?;
+        let rendered = cluster.render(&release, &dist.folder.join(dist.chart_package()), &self.values)?;
+        findings::ensure_own_images(&rendered, &self.registry, digests)?;
+        Ok(Examined { release, running, rendered })
     }
 
     /// Returns the folder with the programs of these packages.

@@ -125,10 +125,14 @@ fn with_values<T>(
     run(helm)
 }
 
+pub fn kind_program() -> Result<PathBuf> {
+    find("kind").context("kind is not in your PATH; add it, or name a REGISTRY")
+}
+
 /// Adds the image in an archive to all nodes.
 pub fn load(kind: &Kind, archive: &Path) -> Result<()> {
     say(format!("loading {} onto the nodes", archive.file_name().unwrap_or_default().display()));
-    let mut load = Command::new(find("kind").context("kind is not in your PATH; add it, or name a REGISTRY")?);
+    let mut load = Command::new(kind_program()?);
     load.args(["load", "image-archive", "--name", &kind.cluster]).arg(archive);
     output(load.env("KIND_EXPERIMENTAL_PROVIDER", &kind.engine)).map(drop)
 }
