@@ -238,7 +238,9 @@ impl Jobs {
         }
         blocks.extend(given_up::view(&self.given_up, max, now));
         let not_known = self.given_up_not_known.as_ref();
-        blocks.extend(not_known.map(|why| Block::note(format!("Not known: the jobs whose retries are exhausted; {why}."))));
+        blocks.extend(
+            not_known.map(|why| Block::note(format!("Not known: the jobs whose retries are exhausted; {why}."))),
+        );
         blocks
     }
 }

@@ -44,7 +44,7 @@ pub struct Imported {
     pub replaced: BTreeSet<String>,
 }
 
-/// Returns the release that the tag of a reference names. The Go module has no later patch of 1.19 than the first.
+/// Returns the release that the tag of a reference names. The chart's default may be a later patch than [`V1_19`].
 fn release_of(reference: &str) -> Result<&'static Release> {
     let mut releases = [&V1_19, &V1_18, &V1_18_3, &V1_17, &V1_16].into_iter();
     let named = releases.find(|release| reference.ends_with(&format!(":{}", release.version)));
