@@ -74,7 +74,7 @@ e2e::tests! {
 const LIMIT: Duration = Duration::from_mins(2);
 const REPLICAS: usize = 3;
 const MIB: usize = 1 << 20;
-/// More than the nine streams of a sidecar, so that each has a running job.
+/// More than the three streams of a sidecar, so that each has a running job.
 const LONG_JOBS: usize = 18;
 const LONG: Duration = Duration::from_mins(1);
 const OUTAGE: Duration = Duration::from_secs(10);
@@ -271,6 +271,8 @@ impl Stage {
         Ok(Program::new("daprd", daprd).env("DAPR_HOST_IP", "127.0.0.1").args([
             "--app-id=shop".to_owned(),
             "--max-body-size=256Mi".to_owned(),
+            // As the injector sets it.
+            "--scheduler-job-streams=1".to_owned(),
             format!("--config={}", configuration.display()),
             format!("--resources-path={}", resources.display()),
             "--dapr-listen-addresses=127.0.0.1".to_owned(),
