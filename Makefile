@@ -9,8 +9,9 @@ E2E := e2e/run
 # With CNI=cilium, `make run` has Cilium in place of kind's network and kube-proxy.
 CNI =
 
-# Optimised, because the load of a benchmark must not be slower than the measured service.
-BENCH := cargo run --profile cluster --quiet --package e2e -- bench
+# Optimised, because the load of a benchmark must not be slower than the measured service. With the whole workspace,
+# it shares its compiled libraries with the long tests.
+BENCH := cargo build --profile cluster --workspace --bin e2e && $(or $(CARGO_TARGET_DIR),target)/cluster/e2e bench
 
 # The registry that images are built for, and the program that writes them.
 REGISTRY ?= localhost/dapr

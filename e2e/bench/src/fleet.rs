@@ -2,7 +2,7 @@
 //!
 //! | module | contents |
 //! |---|---|
-//! | `control_plane` | the seven processes of a side |
+//! | `control_plane` | the processes of a side |
 //! | `sidecar`, `jobs` | a simulated sidecar with all its connections; those to the scheduler |
 //! | `pod` | its identity, its way to connect, and the count of those that are served |
 //! | `load` | the processes that run the sidecars |
@@ -41,12 +41,12 @@ use self::reviews::webhook_configuration;
 use crate::load::allow_files;
 use crate::minimal_cluster::Cluster;
 use crate::pods;
-use crate::report::{Report, Runs, grouped};
+use crate::report::{Report, Runs, Unit, grouped};
 use crate::scheduler::replicas::COUNT;
-use crate::scheduler::sidecar::STREAMS;
+use crate::scheduler::sidecar::{OUR_STREAMS, STREAMS};
 use crate::sides::{Comparison, Programs, SIDES, Side};
 use audit::AuditLog;
-use control_plane::{SERVICES, Schedulers};
+use control_plane::{SERVICES, Settings};
 pub use load::run_load;
 use pod::{PER_NAMESPACE, Pod};
 use rows::Measured;
@@ -54,6 +54,10 @@ use run::{Run, Setup};
 
 /// The number of schedulers whose memory is compared with that of three.
 const MORE_SCHEDULERS: usize = 5;
+/// The number of sidecars for the rows that are measured at one size only.
+const FEW: usize = 100;
+/// Restarts of a single placement. One alone depends too much on the sidecars' random pauses.
+const PLACEMENT_RESTARTS: usize = 9;
 
 #[derive(Debug, Clone, Args)]
 pub struct Options {
@@ -61,7 +65,7 @@ pub struct Options {
     #[arg(long, value_name = "COUNTS", value_delimiter = ',', default_value = "0,100,1000,3000")]
     pub sidecars: Vec<usize>,
     /// Streams of a sidecar to each of our schedulers, as daprd's --scheduler-job-streams. Upstream's always get 3.
-    #[arg(long, value_name = "COUNT", default_value_t = 1)]
+    #[arg(long, value_name = "COUNT", default_value_t = OUR_STREAMS)]
     pub job_streams: usize,
     /// For how long the idle control plane is measured.
     #[arg(long, value_name = "SECONDS", default_value_t = 20, value_parser = clap::value_parser!(u64).range(1..))]
@@ -69,7 +73,7 @@ pub struct Options {
     /// For how long the requests of each idle side to the API server are counted, with up to 100 sidecars; 0 skips that.
     #[arg(long, value_name = "MINUTES", default_value_t = 10)]
     pub requests_time: u64,
-    /// Runs of each side that also restart each service.
+    /// Runs of each side that also have work, and restart each service.
     #[arg(long, value_name = "TIMES", default_value_t = 1)]
     pub restarts: usize,
     /// Skip the comparison with upstream.
@@ -94,37 +98,33 @@ pub fn run(comparison: &Comparison, options: &Options) -> Result<()> {
     // Each side has its own.
     cluster.sentry.kill();
     cluster.create([webhook_configuration()])?;
-    let schedulers = Schedulers { replicas: COUNT, one_per_sidecar: false, job_streams };
-    let one_per_sidecar = Schedulers { one_per_sidecar: true, ..schedulers };
-    daprd::compare(&cluster, &[schedulers, one_per_sidecar])?;
+    let settings = Settings { job_streams, ..Settings::OURS };
+    let one_per_sidecar = Settings { one_per_sidecar: true, ..settings };
+    daprd::compare(&cluster, &[settings, one_per_sidecar])?;
     let mut report = Report::new("fleet");
     report.is_ours_only = options.ours_only;
     let (mut pods, mut results, idle) = (Vec::new(), Vec::new(), Duration::from_secs(options.idle_time));
     for size in sizes {
         pods.extend(grow(&cluster, pods.len()..size)?);
-        let setup = Setup { cluster: &cluster, audit: &audit, pods: &pods, schedulers, idle };
+        let setup = Setup { cluster: &cluster, audit: &audit, pods: &pods, settings, idle };
         let (repeat, restarts) = (comparison.repeat, options.restarts);
         let defaults = measure(&mut report, setup, &SIDES, repeat, restarts);
-        let setup = Setup { schedulers: one_per_sidecar, ..setup };
+        let setup = Setup { settings: one_per_sidecar, ..setup };
         let one_replica = measure(&mut report, setup, &[Side::Ours], repeat, restarts);
         rows::add(&mut report, size, &defaults);
         rows::add_one_replica(&mut report, &defaults, &one_replica.0[Side::Ours.index()]);
         results.push(Measured { size, defaults, one_replica });
     }
     if let [Measured { size: 0, one_replica: empty, .. }, .., Measured { one_replica: full, .. }] = &results[..] {
-        let schedulers = Schedulers { replicas: MORE_SCHEDULERS, ..one_per_sidecar };
-        let setup = Setup { cluster: &cluster, audit: &audit, pods: &pods, schedulers, idle };
+        let settings = Settings { schedulers: MORE_SCHEDULERS, ..one_per_sidecar };
+        let setup = Setup { cluster: &cluster, audit: &audit, pods: &pods, settings, idle };
         let [more_empty, more_full] =
             [Setup { pods: &[], ..setup }, setup].map(|setup| measure(&mut report, setup, &[Side::Ours], 1, 0));
         rows::add_share(&mut report, COUNT, full, empty);
         rows::add_share(&mut report, MORE_SCHEDULERS, &more_full, &more_empty);
     }
-    if options.requests_time > 0 {
-        let (pods, idle) = (&pods[..pods.len().min(2 * PER_NAMESPACE)], Duration::from_mins(options.requests_time));
-        let runs =
-            measure(&mut report, Setup { cluster: &cluster, audit: &audit, pods, schedulers, idle }, &SIDES, 1, 0);
-        rows::add_requests(&mut report, options.requests_time, &runs);
-    }
+    let few = Setup { cluster: &cluster, audit: &audit, pods: &pods[..pods.len().min(FEW)], settings, idle };
+    measure_few(&mut report, few, options);
     println!("\n{}", rows::sizing(&results));
     report.finish()?;
     let Some(file) = &options.picture else { return Ok(()) };
@@ -136,14 +136,31 @@ pub fn run(comparison: &Comparison, options: &Options) -> Result<()> {
     std::fs::write(file, picture).with_context(|| format!("write {}", file.display()))
 }
 
+fn measure_few(report: &mut Report, setup: Setup<'_>, options: &Options) {
+    if options.restarts > 0 && !setup.pods.is_empty() {
+        let title = format!("restart: placement, with one replica on both sides and {} sidecars", setup.pods.len());
+        let setup = Setup { settings: Settings { placements: 1, ..setup.settings }, ..setup };
+        let restart = |side| of_side(setup, side).restart_placement(side, PLACEMENT_RESTARTS);
+        let runs = report.measure(&title, &SIDES, 1, restart);
+        report.add(title, Unit::Seconds, runs.medians(|time| *time));
+    }
+    if options.requests_time > 0 {
+        let runs = measure(report, Setup { idle: Duration::from_mins(options.requests_time), ..setup }, &SIDES, 1, 0);
+        rows::add_requests(report, options.requests_time, &runs);
+    }
+}
+
+/// Upstream always runs with the defaults of its chart.
+fn of_side(setup: Setup<'_>, side: Side) -> Setup<'_> {
+    if side == Side::Ours { setup } else { Setup { settings: Settings::UPSTREAM, ..setup } }
+}
+
 /// Measures each side `repeat` times. The first `restarts` runs of a side with sidecars also restart the services.
 fn measure(report: &mut Report, setup: Setup<'_>, sides: &[Side], repeat: usize, restarts: usize) -> Runs<Run> {
     let (size, mut turns) = (setup.pods.len(), [0; 2]);
-    let runs = report.measure(&format!("{} sidecars, {:?}", grouped(size), setup.schedulers), sides, repeat, |side| {
+    let runs = report.measure(&format!("{} sidecars, {:?}", grouped(size), setup.settings), sides, repeat, |side| {
         turns[side.index()] += 1;
-        let job_streams = if side == Side::Ours { setup.schedulers.job_streams } else { STREAMS };
-        Setup { schedulers: Schedulers { job_streams, ..setup.schedulers }, ..setup }
-            .measure(side, size > 0 && turns[side.index()] <= restarts)
+        of_side(setup, side).measure(side, size > 0 && turns[side.index()] <= restarts)
     });
     report.expect_no("connections lost by idle sidecars", &runs, |run| run.idle.lost);
     runs

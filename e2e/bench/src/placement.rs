@@ -121,7 +121,24 @@ fn compare_with_mtls(options: &Options, programs: &Programs, report: &mut Report
     let title = "memory of an idle stream with mTLS";
     let runs = report.measure(title, &SIDES, 1, |side| idle_stream(&start(side)?, options.sidecars));
     report.add(title, Unit::Bytes, runs.medians(|bytes| *bytes));
+    for (leases, word) in [(false, "without"), (true, "with")] {
+        let title = format!("one of {} with mTLS changes its actor types, {word} the lease", grouped(options.many));
+        let runs = report.measure(&title, &[Side::Ours], 1, |side| {
+            let command = command_with_mtls(programs, side, &sentry)?.flag(format!("--actor-lease={leases}"));
+            change(&lead(command)?, options.many)
+        });
+        report.add(title, Unit::Seconds, runs.medians(|time| *time));
+    }
     Ok(())
+}
+
+/// Returns the seconds until all of `count` sidecars with mTLS are unlocked after a change.
+fn change(server: &Server, count: usize) -> Result<f64> {
+    load_runtime()?.block_on(async {
+        let mut joining = Joining::start(count, with_mtls(server, NAMESPACE, Arrivals::AllAtOnce)?);
+        joining.settled(SETTLE).await?;
+        joining.changes().await
+    })
 }
 
 /// Returns the bytes that the server needs for each of `count` streams.

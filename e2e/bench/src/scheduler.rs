@@ -10,6 +10,7 @@
 //! | `sidecar`, `reminder` | a sidecar with its streams; the reminders that it stores |
 //! | `tally` | delays of jobs |
 //! | `workflows` | whole workflows with daprd |
+//! | `burst` | many jobs at once for an app behind daprd |
 //! | `deliveries` | due jobs, also while a replica stops or is killed |
 //! | `stored` | storing reminders, and a restart with them |
 //! | `many` | millions of reminders |
@@ -17,6 +18,7 @@
 //! | `rows` | the rows of the report |
 
 mod backlog;
+mod burst;
 mod deliveries;
 mod many;
 mod reminder;
@@ -57,12 +59,13 @@ const STEADY_JOBS: usize = 2500;
 const STOPPED: i32 = 130;
 
 pub fn run(comparison: &Comparison, options: &Options) -> Result<()> {
-    let has_workflows =
-        [Part::Workflows, Part::SlowWorkflows, Part::FirstWorkflows].into_iter().any(|part| options.has(part));
-    let services: &[&str] = if has_workflows { &["scheduler", "placement"] } else { &["scheduler"] };
+    let has_daprd = [Part::Workflows, Part::SlowWorkflows, Part::FirstWorkflows, Part::Burst]
+        .into_iter()
+        .any(|part| options.has(part));
+    let services: &[&str] = if has_daprd { &["scheduler", "placement"] } else { &["scheduler"] };
     let build = if options.ours_only { Programs::build_ours } else { Programs::build };
     let programs = build(comparison.binaries.as_deref(), services)?;
-    let application = has_workflows.then(Application::build).transpose()?;
+    let application = has_daprd.then(Application::build).transpose()?;
     let needs_disk = [Part::SlowWorkflows, Part::FirstWorkflows].into_iter().any(|part| options.has(part));
     let disk = if needs_disk { SlowDisk::if_available()? } else { None };
     let setup = Setup { programs, repeat: comparison.repeat, options };
@@ -73,17 +76,7 @@ pub fn run(comparison: &Comparison, options: &Options) -> Result<()> {
         rows::idle(&mut report, &runs);
     }
     if let Some(application) = &application {
-        let slow = disk.as_ref().filter(|_| options.has(Part::SlowWorkflows));
-        for disk in options.has(Part::Workflows).then_some(None).into_iter().chain(slow.map(Some)) {
-            let runs =
-                report.measure("workflows", &SIDES, 1, |side| finish(LIMIT, application.measure(&setup, side, disk)));
-            rows::workflows(&mut report, disk, &runs);
-        }
-        if let Some(disk) = disk.as_ref().filter(|_| options.has(Part::FirstWorkflows)) {
-            let measure = |side| finish(LIMIT, application.first_workflows(&setup, side, disk));
-            let runs = report.measure("first workflows", &SIDES, comparison.repeat, measure);
-            rows::first_workflows(&mut report, &runs);
-        }
+        measure_with_daprd(&mut report, &setup, application, disk.as_ref());
     }
     if options.has(Part::Deliveries) || options.has(Part::Outages) {
         let (mut sides, mut jobs) = ([Deliveries::default(); 2], options.ours_only.then_some(STEADY_JOBS));
@@ -109,6 +102,24 @@ pub fn run(comparison: &Comparison, options: &Options) -> Result<()> {
     }
     measure_ours_alone(&mut report, &setup);
     report.finish()
+}
+
+fn measure_with_daprd(report: &mut Report, setup: &Setup<'_>, application: &Application, disk: Option<&SlowDisk>) {
+    let options = setup.options;
+    let slow = disk.filter(|_| options.has(Part::SlowWorkflows));
+    for disk in options.has(Part::Workflows).then_some(None).into_iter().chain(slow.map(Some)) {
+        let runs = report.measure("workflows", &SIDES, 1, |side| finish(LIMIT, application.measure(setup, side, disk)));
+        rows::workflows(report, disk, &runs);
+    }
+    if let Some(disk) = disk.filter(|_| options.has(Part::FirstWorkflows)) {
+        let measure = |side| finish(LIMIT, application.first_workflows(setup, side, disk));
+        let runs = report.measure("first workflows", &SIDES, setup.repeat, measure);
+        rows::first_workflows(report, &runs);
+    }
+    if options.has(Part::Burst) {
+        let runs = report.measure("burst", &SIDES, 1, |side| finish(LIMIT, burst::measure(setup, application, side)));
+        rows::burst(report, &runs);
+    }
 }
 
 fn measure_ours_alone(report: &mut Report, setup: &Setup<'_>) {

@@ -1,4 +1,4 @@
-//! The control plane of one side: some schedulers, and one replica of each other service, as both charts have by default.
+//! The control plane of one side, with the replicas that its chart has by default.
 
 use std::path::Path;
 
@@ -11,6 +11,8 @@ use testkit::free_port;
 
 use super::pod::Addresses;
 use crate::minimal_cluster::Cluster;
+use crate::scheduler::replicas::COUNT;
+use crate::scheduler::sidecar::{OUR_STREAMS, STREAMS};
 use crate::server::{Server, ServerCommand, Usage};
 use crate::sides::Side;
 use crate::tls;
@@ -20,20 +22,26 @@ pub const SERVICES: [&str; 5] = ["sentry", "injector", "operator", "placement", 
 /// The position of the scheduler in [`SERVICES`].
 pub const SCHEDULER: usize = 4;
 
-/// The settings of the schedulers.
+/// What differs between the measured installations.
 #[derive(Debug, Clone, Copy)]
-pub struct Schedulers {
-    pub replicas: usize,
-    /// Whether they run with `--one-replica-per-sidecar`, which only ours know.
+pub struct Settings {
+    /// Replicas of the scheduler and of placement.
+    pub schedulers: usize,
+    pub placements: usize,
+    /// Whether the schedulers run with `--one-replica-per-sidecar`, which only ours know.
     pub one_per_sidecar: bool,
     /// Streams of a sidecar to each scheduler that it is told of.
     pub job_streams: usize,
 }
 
-impl Schedulers {
+impl Settings {
+    /// The defaults of this project's chart, and of upstream's.
+    pub const OURS: Self = Self { schedulers: COUNT, placements: 3, one_per_sidecar: false, job_streams: OUR_STREAMS };
+    pub const UPSTREAM: Self = Self { placements: 1, job_streams: STREAMS, ..Self::OURS };
+
     /// The connections of a sidecar for jobs and calls.
     pub fn connections(self) -> usize {
-        (self.job_streams + 1) * if self.one_per_sidecar { 1 } else { self.replicas }
+        (self.job_streams + 1) * if self.one_per_sidecar { 1 } else { self.schedulers }
     }
 }
 
@@ -42,22 +50,23 @@ pub struct ControlPlane(Vec<(&'static str, Server)>);
 
 impl ControlPlane {
     /// Returns when all services are ready.
-    pub fn start(cluster: &Cluster, side: Side, settings: Schedulers) -> Result<Self> {
-        let server = with_cluster_dns(cluster.sentry(side)?, settings.replicas)?.start().context("start sentry")?;
+    pub fn start(cluster: &Cluster, side: Side, settings: Settings) -> Result<Self> {
+        let server = with_cluster_dns(cluster.sentry(side)?, settings)?.start().context("start sentry")?;
         let sentry = server.address();
         cluster.announce_sentry(&sentry)?;
-        let placement = with_mtls(cluster.service(side, "placement")?, &sentry)?;
-        let (address, raft) = (format!("127.0.0.1:{}", placement.ports.grpc), placement.ports.other);
-        let others = [
-            ("injector", cluster.injector(side)?.variable("DAPR_SENTRY_ADDRESS", &sentry)),
-            ("operator", cluster.operator(side)?.variable("DAPRCP_OPERATOR_PLACEMENT_ADDRESS", &address)),
-            ("placement", placement.flag(format!("--initial-cluster=dapr-placement-0=127.0.0.1:{raft}"))),
+        let placements = placements(cluster, side, settings, &sentry)?;
+        let placement = format!("127.0.0.1:{}", placements[0].ports.grpc);
+        let services = [
+            ("injector", vec![cluster.injector(side)?.variable("DAPR_SENTRY_ADDRESS", &sentry)]),
+            ("operator", vec![cluster.operator(side)?.variable("DAPRCP_OPERATOR_PLACEMENT_ADDRESS", &placement)]),
+            ("placement", placements),
+            ("scheduler", schedulers(cluster, side, settings, &sentry)?),
         ];
-        let schedulers =
-            schedulers(cluster, side, settings, &sentry)?.into_iter().map(|command| ("scheduler", command));
         let mut plane = Self(vec![("sentry", server)]);
-        for (service, command) in others.into_iter().chain(schedulers) {
-            plane.0.push((service, with_cluster_dns(command, settings.replicas)?.spawn()?));
+        for (service, commands) in services {
+            for command in commands {
+                plane.0.push((service, with_cluster_dns(command, settings)?.spawn()?));
+            }
         }
         SERVICES.into_iter().try_for_each(|service| plane.wait_until_ready(service))?;
         Ok(plane)
@@ -80,9 +89,10 @@ impl ControlPlane {
     }
 
     pub fn addresses(&self) -> Addresses {
-        let [sentry, _, operator, placement, _] = SERVICES.map(|service| self.first(service).socket_address());
-        let schedulers = self.replicas("scheduler").map(Server::socket_address).collect();
-        Addresses { sentry, operator, placement, schedulers }
+        let [sentry, operator] = ["sentry", "operator"].map(|service| self.first(service).socket_address());
+        let [placements, schedulers] =
+            ["placement", "scheduler"].map(|service| self.replicas(service).map(Server::socket_address).collect());
+        Addresses { sentry, operator, placements, schedulers }
     }
 
     /// For each service: CPU time and memory of all its replicas, and the highest peak of one.
@@ -108,7 +118,7 @@ fn scheduler_id(number: usize) -> String {
     format!("dapr-scheduler-server-{number}")
 }
 
-fn with_cluster_dns(command: ServerCommand, schedulers: usize) -> Result<ServerCommand> {
+fn with_cluster_dns(command: ServerCommand, Settings { schedulers, .. }: Settings) -> Result<ServerCommand> {
     let name = |number| format!("{}.dapr-scheduler-server.{NAMESPACE}.svc.cluster.local", scheduler_id(number));
     command.write(
         "hosts",
@@ -128,11 +138,23 @@ fn with_mtls(command: ServerCommand, sentry: &str) -> Result<ServerCommand> {
         .flag(format!("--sentry-address={sentry}")))
 }
 
-fn schedulers(cluster: &Cluster, side: Side, settings: Schedulers, sentry: &str) -> Result<Vec<ServerCommand>> {
-    let commands = (0..settings.replicas).map(|_| with_mtls(cluster.service(side, "scheduler")?, sentry));
+fn placements(cluster: &Cluster, side: Side, settings: Settings, sentry: &str) -> Result<Vec<ServerCommand>> {
+    let commands = (0..settings.placements).map(|_| with_mtls(cluster.service(side, "placement")?, sentry));
+    let commands = commands.collect::<Result<Vec<_>>>()?;
+    let id = |number| format!("dapr-placement-server-{number}");
+    let member = |number: usize| format!("{}=127.0.0.1:{}", id(number), commands[number].ports.other);
+    let members = (0..settings.placements).map(member).collect::<Vec<_>>().join(",");
+    let complete = |(number, command): (usize, ServerCommand)| {
+        command.flag(format!("--id={}", id(number))).flag(format!("--initial-cluster={members}"))
+    };
+    Ok(commands.into_iter().enumerate().map(complete).collect())
+}
+
+fn schedulers(cluster: &Cluster, side: Side, settings: Settings, sentry: &str) -> Result<Vec<ServerCommand>> {
+    let commands = (0..settings.schedulers).map(|_| with_mtls(cluster.service(side, "scheduler")?, sentry));
     let commands = commands.collect::<Result<Vec<_>>>()?;
     let member = |number| format!("{}=https://127.0.0.1:{}", scheduler_id(number), commands[number].ports.other);
-    let members = (0..settings.replicas).map(member).collect::<Vec<_>>().join(",");
+    let members = (0..settings.schedulers).map(member).collect::<Vec<_>>().join(",");
     let complete = |(number, command): (usize, ServerCommand)| {
         let (port, identity) = (command.ports.grpc, command.path("identity"));
         let variables = variables_of("scheduler").iter().filter(|_| side == Side::Ours);

@@ -1,5 +1,6 @@
 //! Checks that the services see the same connections and streams of a simulated sidecar as of a real daprd.
 
+use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
@@ -7,7 +8,7 @@ use cluster::control_plane::helm::NAMESPACE as CONTROL_PLANE;
 use programs::progress::say;
 use serde_json::json;
 
-use super::control_plane::{ControlPlane, Schedulers};
+use super::control_plane::{ControlPlane, Settings};
 use super::load::Load;
 use super::pod::{Addresses, Pod};
 use crate::minimal_cluster::Cluster;
@@ -18,10 +19,11 @@ use crate::sides::Side;
 use crate::{pods, tls};
 
 const NAMESPACE: &str = "real";
-const GAUGES: [&str; 5] = [
+const GAUGES: [&str; 6] = [
     "dapr_operator_connections",
     "dapr_operator_streams",
     "dapr_placement_streams",
+    "dapr_placement_leased_sidecars",
     "dapr_scheduler_connections",
     "dapr_scheduler_sidecars_connected",
 ];
@@ -31,20 +33,20 @@ const TIMEOUT: Duration = Duration::from_mins(1);
 const POLL: Duration = Duration::from_millis(200);
 
 /// Compares them with each of these settings.
-pub fn compare(cluster: &Cluster, settings: &[Schedulers]) -> Result<()> {
+pub fn compare(cluster: &Cluster, settings: &[Settings]) -> Result<()> {
     let application = Application::build()?;
     cluster.create_namespaces([NAMESPACE.into()])?;
     cluster.create([pods::stored(0, NAMESPACE), state_store()])?;
     let pod = Pod::in_cluster(cluster, 0, NAMESPACE.into())?;
-    for &schedulers in settings {
+    for &settings in settings {
         let real = {
-            let plane = ControlPlane::start(cluster, Side::Ours, schedulers)?;
-            let daprd = start(&application, &pod, &plane.addresses(), schedulers.job_streams)?;
+            let plane = ControlPlane::start(cluster, Side::Ours, settings)?;
+            let daprd = start(&application, &pod, &plane.addresses(), settings.job_streams)?;
             let _worker = start_worker(&application.worker, &daprd)?;
             steady_gauges(&plane).with_context(|| daprd.log_tail())?
         };
-        let plane = ControlPlane::start(cluster, Side::Ours, schedulers)?;
-        let mut load = Load::start(std::slice::from_ref(&pod), &plane.addresses(), schedulers)?;
+        let plane = ControlPlane::start(cluster, Side::Ours, settings)?;
+        let mut load = Load::start(std::slice::from_ref(&pod), &plane.addresses(), settings)?;
         let simulated = steady_gauges(&plane).with_context(|| format!("{:?}", load.tally()))?;
         ensure!(simulated == real, "a simulated sidecar has {simulated:?}, but daprd has {real:?}");
         say(format!("a simulated sidecar connects as daprd does: {real:?}"));
@@ -78,7 +80,7 @@ fn state_store() -> Object {
 fn start(application: &Application, pod: &Pod, addresses: &Addresses, job_streams: usize) -> Result<Server> {
     let command = ServerCommand::without_flags(application.daprd.clone())?;
     let token = command.write("token", &pod.token)?;
-    let schedulers: Vec<_> = addresses.schedulers.iter().map(ToString::to_string).collect();
+    let list = |all: &[SocketAddr]| all.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
     let command = command
         .variable("NAMESPACE", NAMESPACE)
         .variable("DAPR_SENTRY_TOKEN_FILE", &token)
@@ -92,8 +94,8 @@ fn start(application: &Application, pod: &Pod, addresses: &Addresses, job_stream
         .flag(format!("--control-plane-namespace={CONTROL_PLANE}"))
         .flag(format!("--control-plane-address={}", addresses.operator))
         .flag(format!("--sentry-address={}", addresses.sentry))
-        .flag(format!("--placement-host-address={}", addresses.placement))
-        .flag(format!("--scheduler-host-address={}", schedulers.join(",")))
+        .flag(format!("--placement-host-address={}", list(&addresses.placements)))
+        .flag(format!("--scheduler-host-address={}", list(&addresses.schedulers)))
         .flag(format!("--scheduler-job-streams={job_streams}"));
     start_on_loopback(command)
 }

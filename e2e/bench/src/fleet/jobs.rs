@@ -7,6 +7,7 @@ use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use bytes::Bytes;
@@ -21,7 +22,7 @@ use rustls::ClientConfig;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 
-use super::pod::{Need, Patience, Pod, Served};
+use super::pod::{Need, Patience, Pod, Served, tally};
 use super::resources::USER_AGENT;
 use crate::grpc::{self, Answers};
 use crate::scheduler::sidecar::request;
@@ -29,6 +30,12 @@ use crate::scheduler::sidecar::request;
 const WATCH_HOSTS: &str = "/dapr.proto.scheduler.v1.Scheduler/WatchHosts";
 const WATCH_JOBS: &str = "/dapr.proto.scheduler.v1.Scheduler/WatchJobs";
 const SCHEDULE_JOB: &str = "/dapr.proto.scheduler.v1.Scheduler/ScheduleJob";
+
+/// A working sidecar gets so many jobs, with this time between two.
+pub const TICKS: u32 = 3;
+pub const PERIOD: Duration = Duration::from_secs(10);
+/// Tells all served sidecars of this process to work.
+pub static WORK: Notify = Notify::const_new();
 
 pub struct Jobs {
     pod: Pod,
@@ -89,28 +96,33 @@ impl Jobs {
         loop {
             let job = WatchJobsResponse::decode(jobs.next().await?.context("the stream of jobs has ended")?)?;
             send(WatchJobRequestType::Result(WatchJobsRequestResult { id: job.id, status: 0 }))?;
+            tally().jobs += 1;
             self.delivered.notify_waiters();
         }
     }
 
     /// One connection of each sidecar `schedules` a job. Only its delivery shows that the scheduler serves the sidecar.
     async fn call(&self, mut requests: SendRequest<Bytes>, schedules: bool) -> Result<Infallible> {
-        let _served = if schedules {
-            let delivered = self.delivered.notified();
-            grpc::unary(&mut requests, SCHEDULE_JOB, &[USER_AGENT], &self.due_job()).await?;
-            delivered.await;
-            Some(Served::new(Need::Job))
-        } else {
-            None
-        };
-        std::future::pending().await
+        if !schedules {
+            return std::future::pending().await;
+        }
+        let (delivered, first) = (self.delivered.notified(), Job { due_time: Some("0s".into()), ..Job::default() });
+        grpc::unary(&mut requests, SCHEDULE_JOB, &[USER_AGENT], &self.request("first", first)).await?;
+        delivered.await;
+        let _served = Served::new(Need::Job);
+        loop {
+            WORK.notified().await;
+            let due_time = Some(format!("{}ms", rand::random_range(..PERIOD.as_millis())));
+            let schedule = Some(format!("@every {}s", PERIOD.as_secs()));
+            let job = Job { due_time, schedule, repeats: Some(TICKS), ..Job::default() };
+            grpc::unary(&mut requests, SCHEDULE_JOB, &[USER_AGENT], &self.request("work", job)).await?;
+        }
     }
 
-    fn due_job(&self) -> ScheduleJobRequest {
+    fn request(&self, name: &str, job: Job) -> ScheduleJobRequest {
         let target = Some(JobTargetMetadata { r#type: Some(job_target_metadata::Type::Job(TargetJob {})) });
         let (app_id, namespace) = (self.pod.app_id(), self.pod.namespace.clone());
         let metadata = JobMetadata { app_id, namespace, target, concurrency_key: None }.encode_to_vec().into();
-        let job = Some(Job { due_time: Some("0s".into()), ..Job::default() });
-        ScheduleJobRequest { name: "first".into(), job, metadata, overwrite: true }
+        ScheduleJobRequest { name: name.into(), job: Some(job), metadata, overwrite: true }
     }
 }

@@ -1,7 +1,7 @@
 //! The processes that run the simulated sidecars. One alone would exceed its limit of open files.
 //!
-//! A process reads its plan from the first line of its input, and answers each further line with its tally. It ends
-//! with its input.
+//! A process reads its plan from the first line of its input, and answers each empty line with its tally. Any other
+//! line makes its sidecars work. It ends with its input.
 
 use std::io::{BufRead as _, BufReader, Write as _, stdin};
 use std::process::{Child, Command, Stdio, exit};
@@ -13,7 +13,8 @@ use programs::progress::say;
 use serde::{Deserialize, Serialize};
 use tokio::task::LocalSet;
 
-use super::control_plane::Schedulers;
+use super::control_plane::Settings;
+use super::jobs::WORK;
 use super::pod::{Addresses, Need, Pod, Tally, tally};
 use super::sidecar::{self, Dialling};
 use crate::load::{allow_files, load_runtime};
@@ -25,7 +26,7 @@ const FILES: usize = 17_000;
 const OTHER_FILES: usize = 5;
 /// Time limit until all sidecars are served.
 pub const PATIENCE: Duration = Duration::from_mins(5);
-const POLL: Duration = Duration::from_millis(50);
+const POLL: Duration = Duration::from_millis(10);
 
 #[derive(Serialize, Deserialize)]
 struct Plan {
@@ -43,12 +44,12 @@ pub struct Load {
 }
 
 impl Load {
-    pub fn start(pods: &[Pod], addresses: &Addresses, schedulers: Schedulers) -> Result<Self> {
-        Self::dialling(pods, addresses, schedulers, Dialling::DEFAULT)
+    pub fn start(pods: &[Pod], addresses: &Addresses, settings: Settings) -> Result<Self> {
+        Self::dialling(pods, addresses, settings, Dialling::DEFAULT)
     }
 
-    pub fn dialling(pods: &[Pod], addresses: &Addresses, schedulers: Schedulers, dialling: Dialling) -> Result<Self> {
-        let (connections, job_streams) = (schedulers.connections(), schedulers.job_streams);
+    pub fn dialling(pods: &[Pod], addresses: &Addresses, settings: Settings, dialling: Dialling) -> Result<Self> {
+        let (connections, job_streams) = (settings.connections(), settings.job_streams);
         let mut load = Self { processes: Vec::new(), complete: [pods.len(); 4] };
         load.complete[Need::Connection as usize] *= connections;
         for part in pods.chunks(FILES.div_ceil(connections + OTHER_FILES)) {
@@ -68,27 +69,32 @@ impl Load {
             let line = process.stdout.as_mut().and_then(|output| BufReader::new(output).lines().next());
             let more: Tally = serde_json::from_str(&line.context("a process of the load has ended")??)?;
             let served = std::array::from_fn(|need| all.served[need] + more.served[need]);
-            Ok(Tally { served, failures: all.failures + more.failures, ..more })
+            Ok(Tally { served, jobs: all.jobs + more.jobs, failures: all.failures + more.failures, ..more })
         })
+    }
+
+    /// Lets each sidecar schedule [a few jobs](super::jobs::TICKS) for itself.
+    pub fn work(&mut self) -> Result<()> {
+        self.processes.iter_mut().try_for_each(|process| tell(process, "work"))
     }
 
     /// Seconds from `started` until all sidecars are served, or infinity.
     pub fn until_served(&mut self, started: Instant) -> Result<f64> {
         let complete = self.complete;
-        let is_served = self.wait_for(|served| served == complete)?;
+        let is_served = self.wait_for(|tally| tally.served == complete)?;
         Ok(if is_served { started.elapsed().as_secs_f64() } else { f64::INFINITY })
     }
 
     /// Whether some sidecar notices in time that it is no longer served.
     pub fn until_disturbed(&mut self) -> Result<bool> {
         let complete = self.complete;
-        self.wait_for(|served| served != complete)
+        self.wait_for(|tally| tally.served != complete)
     }
 
-    /// Whether [`Tally::served`] meets the condition in time.
-    pub fn wait_for(&mut self, condition: impl Fn([usize; 4]) -> bool) -> Result<bool> {
+    /// Whether the tally meets the condition in time.
+    pub fn wait_for(&mut self, condition: impl Fn(&Tally) -> bool) -> Result<bool> {
         let started = Instant::now();
-        while !condition(self.tally()?.served) {
+        while !condition(&self.tally()?) {
             if started.elapsed() > PATIENCE {
                 say(format!("after {PATIENCE:?}: {:?}, of {:?}", self.tally()?, self.complete));
                 return Ok(false);
@@ -117,7 +123,9 @@ pub fn run_load() -> Result<()> {
     let plan: Plan = serde_json::from_str(&stdin().lines().next().context("the input has no plan")??)?;
     allow_files(FILES)?;
     thread::spawn(|| {
-        stdin().lines().map_while(Result::ok).for_each(|_| println!("{}", serde_json::json!(*tally())));
+        for line in stdin().lines().map_while(Result::ok) {
+            if line.is_empty() { println!("{}", serde_json::json!(*tally())) } else { WORK.notify_waiters() }
+        }
         exit(0)
     });
     LocalSet::new().block_on(&load_runtime()?, async {

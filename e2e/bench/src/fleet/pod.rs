@@ -19,7 +19,7 @@ use crate::{grpc, pods, tls};
 pub const PER_NAMESPACE: usize = 50;
 /// Handshakes of one process at a time, if its sidecars [take turns](Patience::takes_turns).
 static HANDSHAKES: Semaphore = Semaphore::const_new(64);
-static TALLY: Mutex<Tally> = Mutex::new(Tally { served: [0; 4], failures: 0, last_failure: String::new() });
+static TALLY: Mutex<Tally> = Mutex::new(Tally { served: [0; 4], jobs: 0, failures: 0, last_failure: String::new() });
 /// The factor by which gRPC's pause grows with each failed attempt to connect.
 const BACKOFF_FACTOR: f64 = 1.6;
 /// daprd's pause after a stream has ended.
@@ -32,6 +32,8 @@ pub struct Patience {
     pub limit: Duration,
     /// The pause after the first failed attempt, and the longest one.
     pub pauses: (Duration, Duration),
+    /// The share by which each pause is longer or shorter at random.
+    pub jitter: f64,
     /// Whether only some sidecars of a process connect at a time. A process that shares its core with the services would
     /// otherwise answer PINGs too late, which real sidecars on their own cores do not.
     pub takes_turns: bool,
@@ -42,6 +44,7 @@ impl Patience {
     pub const GRPC: Self = Self {
         limit: Duration::from_secs(20),
         pauses: (Duration::from_secs(1), Duration::from_mins(2)),
+        jitter: 0.2,
         takes_turns: true,
     };
     /// What daprd 1.19.3 sets for the scheduler.
@@ -50,6 +53,8 @@ impl Patience {
         pauses: (Duration::from_millis(500), Duration::from_secs(3)),
         ..Self::GRPC
     };
+    /// daprd 1.19.3 makes a new client for each attempt at placement, so its pauses do not grow.
+    pub const AT_PLACEMENT: Self = Self { pauses: (STREAM_PAUSE, STREAM_PAUSE), jitter: 0.5, ..Self::GRPC };
 }
 
 /// Each is the only pod of its app.
@@ -66,7 +71,7 @@ pub struct Pod {
 pub struct Addresses {
     pub sentry: SocketAddr,
     pub operator: SocketAddr,
-    pub placement: SocketAddr,
+    pub placements: Vec<SocketAddr>,
     pub schedulers: Vec<SocketAddr>,
 }
 
@@ -87,6 +92,8 @@ pub enum Need {
 pub struct Tally {
     /// How often each [`Need`] is met at the moment.
     pub served: [usize; 4],
+    /// Jobs that have arrived.
+    pub jobs: usize,
     pub failures: usize,
     pub last_failure: String,
 }
@@ -129,7 +136,7 @@ impl Pod {
         &self,
         servers: &[SocketAddr],
         tls: &Arc<ClientConfig>,
-        Patience { limit, pauses: (first, longest), takes_turns }: Patience,
+        Patience { limit, pauses: (first, longest), jitter, takes_turns }: Patience,
         conversation: impl AsyncFn(SendRequest<Bytes>) -> Result<T>,
     ) -> T {
         let (mut backoff, mut position) = (first, rand::random_range(..servers.len()));
@@ -154,7 +161,7 @@ impl Pod {
             backoff = next;
             tally().failures += 1;
             tally().last_failure = format!("{server}: {error:#}");
-            sleep(pause.mul_f64(rand::random_range(0.8..1.2))).await;
+            sleep(pause.mul_f64(rand::random_range(1.0 - jitter..1.0 + jitter))).await;
         }
     }
 }

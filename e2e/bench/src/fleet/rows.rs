@@ -22,6 +22,11 @@ pub struct Measured {
 pub fn add(report: &mut Report, size: usize, runs: &Runs<Run>) {
     report.add(format!("memory with {} sidecars", grouped(size)), Unit::Bytes, runs.medians(Run::memory));
     report.add("idle CPU time per second", Unit::Seconds, runs.medians(|run| run.idle.cpu.iter().sum()));
+    let work = Runs(runs.0.each_ref().map(|runs| runs.iter().filter_map(|run| run.work).collect()));
+    if !work.0[Side::Ours.index()].is_empty() {
+        report.add("memory with a job for each sidecar every 10 s", Unit::Bytes, work.medians(|work| work.memory));
+        report.add("CPU time per second for that", Unit::Seconds, work.medians(|work| work.cpu));
+    }
     report.add("cold start", Unit::Seconds, runs.medians(|run| run.start));
     report.add("CPU time for that", Unit::Seconds, runs.medians(|run| run.start_cpu));
     report.add("requests to the API server for that", Unit::Count, runs.medians(|run| run.start_requests));

@@ -1,4 +1,4 @@
-//! One measurement of one side: a cold start, an idle time, and a restart of each service.
+//! One measurement of one side: a cold start, an idle time, some work, and a restart of each service.
 
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -10,7 +10,8 @@ use programs::progress::say;
 use tokio::time::timeout;
 
 use super::audit::AuditLog;
-use super::control_plane::{ControlPlane, SCHEDULER, SERVICES, Schedulers};
+use super::control_plane::{ControlPlane, SCHEDULER, SERVICES, Settings};
+use super::jobs::{PERIOD, TICKS};
 use super::load::{Load, PATIENCE};
 use super::pod::{Need, Pod};
 use super::reviews::{Caller, review};
@@ -18,6 +19,7 @@ use super::sidecar::certify;
 use crate::cost::closed_loop;
 use crate::load::load_runtime;
 use crate::minimal_cluster::Cluster;
+use crate::quantiles::median;
 use crate::server::Server;
 use crate::sides::Side;
 
@@ -31,7 +33,7 @@ pub struct Setup<'a> {
     pub cluster: &'a Cluster,
     pub audit: &'a AuditLog,
     pub pods: &'a [Pod],
-    pub schedulers: Schedulers,
+    pub settings: Settings,
     pub idle: Duration,
 }
 
@@ -45,6 +47,8 @@ pub struct Run {
     pub idle: Idle,
     /// The highest peak of a replica, until the end of the run.
     pub peaks: [f64; 5],
+    /// Measured together with the restarts.
+    pub work: Option<Work>,
     pub restarts: Option<[f64; 5]>,
     /// From the loss of one scheduler until all sidecars are served by the others. Measured only with one replica for each
     /// sidecar, together with the restarts.
@@ -64,6 +68,14 @@ pub struct Idle {
     pub lost: usize,
 }
 
+/// The whole control plane while each sidecar gets a job every [`PERIOD`].
+#[derive(Debug, Clone, Copy)]
+pub struct Work {
+    pub memory: f64,
+    /// Seconds of CPU time per second.
+    pub cpu: f64,
+}
+
 impl Run {
     pub fn memory(&self) -> f64 {
         self.idle.memory.iter().sum()
@@ -73,9 +85,9 @@ impl Run {
 impl Setup<'_> {
     pub fn measure(&self, side: Side, with_restarts: bool) -> Result<Run> {
         let (before, started) = (self.cluster.requests()?, Instant::now());
-        let mut plane = ControlPlane::start(self.cluster, side, self.schedulers)?;
+        let mut plane = ControlPlane::start(self.cluster, side, self.settings)?;
         review_pods(&plane, self.pods.len())?;
-        let mut load = Load::start(self.pods, &plane.addresses(), self.schedulers)?;
+        let mut load = Load::start(self.pods, &plane.addresses(), self.settings)?;
         let start = load.until_served(started)?;
         ensure!(start.is_finite(), "not all sidecars were served within {PATIENCE:?}");
         let start_cpu = plane.usages()?.iter().map(|usage| usage.cpu.as_secs_f64()).sum();
@@ -86,13 +98,14 @@ impl Setup<'_> {
         ));
         let start_requests = self.requests_when_calm()? - before;
         let idle = self.idle(&plane, &mut load)?;
+        let work = with_restarts.then(|| self.work(&plane, &mut load)).transpose()?;
         let first = plane.usages()?;
         let restarts = with_restarts.then(|| self.restart_each(&mut plane, &mut load)).transpose()?;
         ensure!(
             side == Side::Upstream || restarts.iter().flatten().all(|time| time.is_finite()),
             "restarts: {restarts:?}"
         );
-        let loses = with_restarts && self.schedulers.one_per_sidecar;
+        let loses = with_restarts && self.settings.one_per_sidecar;
         let before_loss = plane.usages()?;
         let loss = loses.then(|| lose_scheduler(&mut plane, &mut load)).transpose()?;
         let mut peaks = std::array::from_fn(|service| first[service].peak.max(before_loss[service].peak));
@@ -102,7 +115,16 @@ impl Setup<'_> {
         }
         // Before the sidecars, so that it need not handle their ends.
         drop(plane);
-        Ok(Run { start, start_cpu, start_requests, idle, peaks, restarts, loss })
+        Ok(Run { start, start_cpu, start_requests, idle, peaks, work, restarts, loss })
+    }
+
+    /// The median time of some restarts of placement.
+    pub fn restart_placement(&self, side: Side, times: usize) -> Result<f64> {
+        let mut plane = ControlPlane::start(self.cluster, side, self.settings)?;
+        let mut load = Load::start(self.pods, &plane.addresses(), self.settings)?;
+        load.until_served(Instant::now())?;
+        let times = (0..times).map(|_| self.restart(&mut plane, &mut load, "placement", Some(Need::Table)));
+        Ok(median(times.collect::<Result<Vec<_>>>()?))
     }
 
     /// Our operator writes the status of resources for a while after sidecars have come.
@@ -132,19 +154,45 @@ impl Setup<'_> {
         })
     }
 
+    /// The first period does not count, because the jobs are stored in it.
+    fn work(&self, plane: &ControlPlane, load: &mut Load) -> Result<Work> {
+        let cpu = || anyhow::Ok(plane.usages()?.iter().map(|usage| usage.cpu).sum::<Duration>());
+        let all_jobs = load.tally()?.jobs + self.pods.len() * usize::try_from(TICKS)?;
+        load.work()?;
+        sleep(PERIOD);
+        let (before, time) = (cpu()?, PERIOD * (TICKS - 1));
+        sleep(time);
+        let memory = plane.usages()?.iter().map(|usage| usage.rss).sum();
+        let work = Work { memory, cpu: cpu()?.saturating_sub(before).div_duration_f64(time) };
+        ensure!(load.wait_for(|tally| tally.jobs >= all_jobs)?, "not all jobs have arrived");
+        Ok(work)
+    }
+
     fn restart_each(&self, plane: &mut ControlPlane, load: &mut Load) -> Result<[f64; 5]> {
         let mut times = [0.0; 5];
         let needs = [None, None, Some(Need::Resources), Some(Need::Table), Some(Need::Connection)];
         // Sentry comes last, because upstream's refuses the other services for a while after so many requests.
         for ((service, need), time) in SERVICES.into_iter().zip(needs).zip(&mut times).rev() {
-            plane.replicas_mut(service).for_each(Server::kill);
-            let is_noticed = load.wait_for(|served| need.is_none_or(|need| served[need as usize] == 0))?;
-            ensure!(is_noticed, "sidecars count as served without {service}");
-            let started = Instant::now();
-            plane.replicas_mut(service).try_for_each(Server::restart)?;
-            *time = if need.is_some() { load.until_served(started)? } else { self.admit_all(plane, service, started)? };
+            *time = self.restart(plane, load, service, need)?;
         }
         Ok(times)
+    }
+
+    /// Kills all replicas of a service. Returns the seconds from their start until all sidecars are served again. `need`
+    /// is what running sidecars have from the service.
+    fn restart(
+        &self,
+        plane: &mut ControlPlane,
+        load: &mut Load,
+        service: &'static str,
+        need: Option<Need>,
+    ) -> Result<f64> {
+        plane.replicas_mut(service).for_each(Server::kill);
+        let is_noticed = load.wait_for(|tally| need.is_none_or(|need| tally.served[need as usize] == 0))?;
+        ensure!(is_noticed, "sidecars count as served without {service}");
+        let started = Instant::now();
+        plane.replicas_mut(service).try_for_each(Server::restart)?;
+        if need.is_some() { load.until_served(started) } else { self.admit_all(plane, service, started) }
     }
 
     /// Only new pods need the injector and sentry, so all pods ask as if they were new.

@@ -1,5 +1,5 @@
-//! A simulated sidecar of 1.18 whose app hosts one actor type. It keeps its connections to the operator, placement and
-//! the scheduler.
+//! A simulated sidecar whose app hosts one actor type. It has the connections of daprd 1.18 to the operator, placement and
+//! the scheduler, and the timeouts and pauses of 1.19.3.
 
 use std::cell::{Cell, OnceCell};
 use std::convert::Infallible;
@@ -49,7 +49,7 @@ pub fn start(pod: Pod, addresses: &Addresses, job_streams: usize, dialling: Dial
     let patience = Patience { limit, takes_turns, ..Patience::AT_SCHEDULER };
     let tls = tls::with_identity(&pod.identity)?;
     spawn_local(watch_resources(pod.clone(), addresses.operator, Arc::clone(&tls)));
-    spawn_local(host_actors(pod.clone(), addresses.placement, Arc::clone(&tls)));
+    spawn_local(host_actors(pod.clone(), addresses.placements.clone(), Arc::clone(&tls)));
     spawn_local(Jobs::new(pod, tls, job_streams, patience).follow_hosts(addresses.schedulers.clone()));
     Ok(())
 }
@@ -90,8 +90,9 @@ async fn poll(mut requests: SendRequest<Bytes>, namespace: &str, phase: &Cell<Ph
     }
 }
 
-async fn host_actors(pod: Pod, placement: SocketAddr, tls: Arc<ClientConfig>) -> Infallible {
-    let host = Sidecars::new(Protocol::Placement, placement, Arrivals::AllAtOnce).of_app(&pod.namespace, &pod.app_id());
+async fn host_actors(pod: Pod, placements: Vec<SocketAddr>, tls: Arc<ClientConfig>) -> Infallible {
+    let host =
+        Sidecars::new(Protocol::Placement, placements[0], Arrivals::AllAtOnce).of_app(&pod.namespace, &pod.app_id());
     let report = async |requests| {
         let served = OnceCell::new();
         let observe = |unlocked: Unlocked| {
@@ -101,5 +102,5 @@ async fn host_actors(pod: Pod, placement: SocketAddr, tls: Arc<ClientConfig>) ->
         };
         host.converse(pod.number, requests, observe).await
     };
-    pod.persist(&[placement], &tls, Patience::GRPC, report).await
+    pod.persist(&placements, &tls, Patience::AT_PLACEMENT, report).await
 }

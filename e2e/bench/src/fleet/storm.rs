@@ -1,6 +1,7 @@
 //! A reconnect storm: three schedulers restart with a small share of one core, and all sidecars dial them at once from
 //! the other core.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, sleep};
 use std::time::{Duration, Instant};
@@ -12,7 +13,7 @@ use programs::progress::finished;
 use rustix::process::Signal;
 use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 
-use super::control_plane::{ControlPlane, SERVICES, Schedulers};
+use super::control_plane::{ControlPlane, SCHEDULER, SERVICES, Settings};
 use super::load::{Load, PATIENCE};
 use super::pod::{Need, PER_NAMESPACE, Pod};
 use super::reviews::webhook_configuration;
@@ -21,13 +22,14 @@ use crate::load::allow_files;
 use crate::minimal_cluster::Cluster;
 use crate::quantiles::count_of;
 use crate::report::{Report, Unit, grouped};
-use crate::scheduler::replicas::COUNT;
 use crate::scheduler::sidecar::STREAMS;
 use crate::server::Server;
 use crate::sides::{Comparison, Programs, Side};
 
 /// The kernel applies a container's CPU limit in periods of this length.
 const PERIOD: Duration = Duration::from_millis(100);
+/// For how long the idle schedulers are measured. It is two intervals of their PINGs.
+const IDLE: Duration = Duration::from_secs(6);
 /// The chart's timeout of a probe.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -47,9 +49,11 @@ pub struct Options {
 /// Times are in seconds.
 #[derive(Debug, Clone, Copy)]
 struct Storm {
+    /// The CPU time per second that the schedulers need while all sidecars are connected and idle.
+    idle: f64,
     /// From the restart until all sidecars have all their connections and a job, or infinity.
     time: f64,
-    /// Elections after the first one.
+    /// Terms with a leader, after the first one.
     failovers: usize,
     slowest_probe: f64,
 }
@@ -67,6 +71,7 @@ pub fn run(comparison: &Comparison, options: &Options) -> Result<()> {
         let play = |_| play(&cluster, &pods, Duration::from_secs(limit), PERIOD * share / 100);
         let runs = report.measure(&title, &[Side::Ours], comparison.repeat, play);
         report.add(title, Unit::SecondsWithin(PATIENCE.as_secs()), runs.medians(|storm| storm.time));
+        report.add("idle CPU time per second", Unit::Seconds, runs.medians(|storm| storm.idle));
         report.add("failovers", Unit::Count, runs.medians(|storm| count_of(storm.failovers as u64)));
         report.add("slowest probe", Unit::Seconds, runs.medians(|storm| storm.slowest_probe));
         report.expect_no("storms that did not end", &runs, |storm| storm.time.is_infinite().into());
@@ -78,13 +83,19 @@ pub fn run(comparison: &Comparison, options: &Options) -> Result<()> {
 
 /// The schedulers run for `quota` of each [`PERIOD`].
 fn play(cluster: &Cluster, pods: &[Pod], limit: Duration, quota: Duration) -> Result<Storm> {
-    let schedulers = Schedulers { replicas: COUNT, one_per_sidecar: false, job_streams: STREAMS };
-    let mut plane = ControlPlane::start(cluster, Side::Ours, schedulers)?;
+    let settings = Settings { job_streams: STREAMS, ..Settings::OURS };
+    let mut plane = ControlPlane::start(cluster, Side::Ours, settings)?;
     let dialling = sidecar::Dialling { scheduler_limit: limit, takes_turns: false };
-    let mut load = on_core(1, || Load::dialling(pods, &plane.addresses(), schedulers, dialling))?;
+    let mut load = on_core(1, || Load::dialling(pods, &plane.addresses(), settings, dialling))?;
     ensure!(load.until_served(Instant::now())?.is_finite(), "the sidecars were not served before the restart");
+    let before = plane.usages()?[SCHEDULER].cpu;
+    sleep(IDLE);
+    let idle = plane.usages()?[SCHEDULER].cpu.saturating_sub(before).div_duration_f64(IDLE);
     plane.replicas_mut("scheduler").for_each(Server::kill);
-    ensure!(load.wait_for(|served| served[Need::Connection as usize] == 0)?, "sidecars have not noticed the restart");
+    ensure!(
+        load.wait_for(|tally| tally.served[Need::Connection as usize] == 0)?,
+        "sidecars have not noticed the restart"
+    );
     let (started, is_over) = (Instant::now(), AtomicBool::new(false));
     on_core(0, || plane.replicas_mut("scheduler").try_for_each(Server::restart))?;
     let replicas: Vec<&Server> = plane.replicas("scheduler").collect();
@@ -96,9 +107,11 @@ fn play(cluster: &Cluster, pods: &[Pod], limit: Duration, quota: Duration) -> Re
         finished(throttle)?;
         anyhow::Ok((time?, finished(probes).as_secs_f64()))
     })?;
-    let elections: usize =
-        replicas.iter().map(|replica| replica.log().matches("this node is the leader").count()).sum();
-    Ok(Storm { time, failovers: elections.saturating_sub(1), slowest_probe })
+    let logs: String = replicas.iter().map(|replica| replica.log()).collect();
+    let elected = logs.lines().filter(|line| line.contains("this node is the leader"));
+    let terms: BTreeSet<_> = elected.filter_map(|line| line.split(' ').find(|it| it.starts_with("term="))).collect();
+    ensure!(!terms.is_empty(), "no replica has logged that it leads");
+    Ok(Storm { idle, time, failovers: terms.len() - 1, slowest_probe })
 }
 
 /// The processes that `start` starts use only one of the allowed cores, the one at this `position`.

@@ -93,7 +93,7 @@ pub async fn measure(setup: &Setup<'_>, results: &mut Backlog) -> Result<()> {
     let replicas = Replicas::start(&setup.programs, Side::Ours).await?;
     let (addresses, peaks) = (replicas.addresses(), || peaks_of(&replicas));
     // It is the sidecar of another application, so it gets none of them.
-    let writer = Sidecar::start("writer", addresses.clone())?;
+    let writer = Sidecar::start("writer", &replicas)?;
     let stored = writer.store(due_jobs(count), MANY_LIMIT).await?;
     ensure!(stored == count, "{stored} of {count} jobs were stored");
     drop(writer);

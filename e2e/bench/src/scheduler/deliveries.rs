@@ -68,7 +68,7 @@ pub async fn measure(setup: &Setup<'_>, side: Side, jobs: &mut Option<usize>, re
 
 /// Delivers jobs that are always due.
 async fn deliver(replicas: &Replicas, time: Duration, repeat: usize) -> Result<Cost> {
-    let mut sidecar = Sidecar::start("busy", replicas.addresses())?;
+    let mut sidecar = Sidecar::start("busy", replicas)?;
     let job = || Job { schedule: Some("@every 1ms".into()), ..Job::default() };
     sidecar.schedule((0..ALWAYS_DUE).map(|name| (name, job())), SCHEDULING).await?;
     let mut costs = Vec::new();
@@ -97,7 +97,7 @@ pub struct Steady {
 impl Steady {
     /// Schedules the jobs, and returns when the first one is due.
     pub async fn start(replicas: &Replicas, jobs: usize) -> Result<Self> {
-        let sidecar = Sidecar::start("steady", replicas.addresses())?;
+        let sidecar = Sidecar::start("steady", replicas)?;
         let plan = Plan { jobs, begin: SystemTime::now() + LEAD };
         let stored = sidecar.schedule(every_second(plan)?, LEAD).await?;
         ensure!(jobs > 0 && stored == jobs, "{stored} of {jobs} jobs were stored before they were due");

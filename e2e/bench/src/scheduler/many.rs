@@ -46,7 +46,7 @@ pub async fn measure(setup: &Setup<'_>) -> Result<Many> {
     let count = setup.options.many;
     let mut replicas = Replicas::start(&setup.programs, Side::Ours).await?;
     let empty = replicas.largest_usage()?;
-    let sidecar = Sidecar::host(replicas.addresses()).await?;
+    let sidecar = Sidecar::host(&replicas).await?;
     sidecar.store([Reminder(1).request()], SCHEDULING).await?;
     import(&replicas.cli_address(), count).await?;
     let peak = replicas.peak()?;

@@ -1,6 +1,7 @@
 //! The rows of the report. Pairs have upstream's results first.
 
 use super::backlog::Backlog;
+use super::burst::JOBS;
 use super::deliveries::Deliveries;
 use super::many::Many;
 use super::slow_disk::SlowDisk;
@@ -28,6 +29,11 @@ pub fn workflows(report: &mut Report, disk: Option<&SlowDisk>, runs: &Runs<Workf
 pub fn first_workflows(report: &mut Report, runs: &Runs<FirstWorkflows>) {
     report.add(format!("first workflows that wait 2 s, of {STARTS}"), Unit::Count, runs.medians(|run| run.stalled));
     report.add("duration of a first workflow", Unit::Seconds, runs.medians(|run| run.duration));
+}
+
+pub fn burst(report: &mut Report, runs: &Runs<f64>) {
+    let title = format!("{} jobs that are due at once reach an app", Unit::Count.show(JOBS.into()));
+    report.add(title, Unit::Seconds, runs.medians(|time| *time));
 }
 
 /// `jobs`: the number of jobs of every second.

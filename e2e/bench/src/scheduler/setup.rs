@@ -52,6 +52,8 @@ pub enum Part {
     SlowWorkflows,
     /// A workflow that starts right after its worker, with each side's placement on the slow disk.
     FirstWorkflows,
+    /// Many jobs that are due at once, for an app behind daprd.
+    Burst,
     /// Memory of an idle replica.
     Idle,
     /// Rate and lateness of due jobs.

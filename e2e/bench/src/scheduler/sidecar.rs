@@ -21,11 +21,14 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 
 use super::reminder::{ACTOR_TYPE, APP_ID, Reminder};
+use super::replicas::Replicas;
 use super::tally::Arrival;
 use crate::load::NAMESPACE;
+use crate::sides::Side;
 
-/// Streams to each replica, each on its own connection.
+/// daprd's default number of streams to each replica, each on its own connection, and the number that our injector sets.
 pub const STREAMS: usize = 3;
+pub const OUR_STREAMS: usize = 1;
 /// Mean pauses of daprd before it repeats a failed connection for the list of replicas, or for a stream.
 const LIST_PAUSE: Duration = Duration::from_secs(1);
 pub const STREAM_PAUSE: Duration = Duration::from_millis(500);
@@ -38,6 +41,14 @@ pub const CALL: Duration = Duration::from_secs(30);
 /// Attempts to store a job.
 const ATTEMPTS: usize = 3;
 
+/// The number of streams to each replica that a sidecar has with the default values of this side's chart.
+pub const fn streams_of(side: Side) -> usize {
+    match side {
+        Side::Upstream => STREAMS,
+        Side::Ours => OUR_STREAMS,
+    }
+}
+
 /// The sidecar of one application. The names of its jobs are numbers.
 pub struct Sidecar {
     clients: Vec<SchedulerClient<Channel>>,
@@ -48,19 +59,25 @@ pub struct Sidecar {
 
 impl Sidecar {
     /// Starts to connect to the replicas.
-    pub fn start(app_id: &'static str, addresses: Vec<String>) -> Result<Self> {
-        Self::with_types(app_id, &[], addresses)
+    pub fn start(app_id: &'static str, replicas: &Replicas) -> Result<Self> {
+        Self::with_types(app_id, &[], replicas)
+    }
+
+    /// One that only stores jobs, which another sidecar of the app then gets.
+    pub fn without_streams(app_id: &'static str, replicas: &Replicas) -> Result<Self> {
+        Ok(Self { _watcher: JoinSet::new(), ..Self::start(app_id, replicas)? })
     }
 
     /// Starts a sidecar that hosts the actors of all reminders, and waits until the reminder 0 has reached it.
-    pub async fn host(addresses: Vec<String>) -> Result<Self> {
-        let mut sidecar = Self::with_types(APP_ID, &[ACTOR_TYPE], addresses)?;
+    pub async fn host(replicas: &Replicas) -> Result<Self> {
+        let mut sidecar = Self::with_types(APP_ID, &[ACTOR_TYPE], replicas)?;
         sidecar.store([Reminder(0).request_with_delay(Duration::ZERO)], CALL).await?;
         timeout(CALL, sidecar.all_arrive(1)).await.context("a due reminder does not arrive")?;
         Ok(sidecar)
     }
 
-    fn with_types(app_id: &'static str, actor_types: &'static [&str], addresses: Vec<String>) -> Result<Self> {
+    fn with_types(app_id: &'static str, actor_types: &'static [&str], replicas: &Replicas) -> Result<Self> {
+        let (addresses, streams) = (replicas.addresses(), streams_of(replicas.side));
         let client = |address: &String| Ok(SchedulerClient::new(channel(address, None)?));
         let clients = addresses.iter().map(client).collect::<Result<_>>()?;
         let target = JobTargetMetadata { r#type: Some(job_target_metadata::Type::Job(TargetJob {})) };
@@ -68,7 +85,7 @@ impl Sidecar {
         let metadata = JobMetadata { app_id: app, namespace, target: Some(target), concurrency_key: None };
         let (sender, arrivals) = mpsc::unbounded_channel();
         let mut watcher = JoinSet::new();
-        watcher.spawn(Watcher { app_id, actor_types, arrivals: sender }.run(addresses));
+        watcher.spawn(Watcher { app_id, actor_types, streams, arrivals: sender }.run(addresses));
         Ok(Self { clients, metadata: metadata.encode_to_vec().into(), arrivals, _watcher: watcher })
     }
 
@@ -124,6 +141,8 @@ async fn store(mut client: SchedulerClient<Channel>, request: ScheduleJobRequest
 struct Watcher {
     app_id: &'static str,
     actor_types: &'static [&'static str],
+    /// Streams to each replica.
+    streams: usize,
     arrivals: mpsc::UnboundedSender<Arrival>,
 }
 
@@ -146,7 +165,7 @@ impl Watcher {
         let mut lists = client.watch_hosts(WatchHostsRequest {}).await?.into_inner();
         let hosts = lists.message().await?.context("there is no list of replicas")?.hosts;
         *streams = JoinSet::new();
-        for host in hosts.iter().flat_map(|host| [host; STREAMS]) {
+        for host in hosts.iter().flat_map(|host| std::iter::repeat_n(host, self.streams)) {
             streams.spawn(self.clone().keep_stream(host.address.clone()));
         }
         // daprd, too, then requests the list again.

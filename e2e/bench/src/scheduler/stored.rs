@@ -57,7 +57,7 @@ pub async fn schedule(setup: &Setup<'_>, side: Side, results: &mut Stored) -> Re
     say(format!("{}: storing reminders", side.name()));
     let mut replicas = Replicas::start(&setup.programs, side).await?;
     let empty = replicas.largest_usage()?;
-    let sidecar = Sidecar::host(replicas.addresses()).await?;
+    let sidecar = Sidecar::host(&replicas).await?;
     let mut costs = Vec::new();
     for _ in 0..setup.repeat {
         let (before, started) = (replicas.cpu()?, Instant::now());
@@ -79,10 +79,10 @@ pub async fn schedule(setup: &Setup<'_>, side: Side, results: &mut Stored) -> Re
 /// Kills all replicas, and starts them again. `empty`: usage of a replica before it had `jobs`.
 pub async fn restart(replicas: &mut Replicas, empty: Usage, jobs: usize) -> Result<Restart> {
     let plan = Plan { jobs: PROBE_JOBS, begin: SystemTime::now() };
-    Sidecar::start("probe", replicas.addresses())?.schedule(every_second(plan)?, SCHEDULING).await?;
+    Sidecar::start("probe", replicas)?.schedule(every_second(plan)?, SCHEDULING).await?;
     let started = Instant::now();
     replicas.restart()?;
-    let mut sidecar = Sidecar::start("probe", replicas.addresses())?;
+    let mut sidecar = Sidecar::start("probe", replicas)?;
     let limit = Duration::from_secs(PATIENCE);
     let delivering = async {
         let arrived = timeout(limit, sidecar.all_arrive(PROBE_JOBS)).await;

@@ -25,6 +25,7 @@ use tokio::time::sleep;
 
 use super::replicas::Replicas;
 use super::setup::Setup;
+use super::sidecar::streams_of;
 use super::slow_disk::SlowDisk;
 use crate::cost::Cost;
 use crate::go_programs;
@@ -34,6 +35,7 @@ use crate::quantiles::{count_of, median};
 use crate::server::{Server, ServerCommand};
 use crate::sides::Side;
 
+pub(super) const APP_ID: &str = "workflows";
 /// Concurrent workflows for the rate.
 pub const AT_ONCE: usize = 32;
 const WARM_UP: Duration = Duration::from_secs(1);
@@ -176,17 +178,21 @@ async fn run(worker: &Server, at_once: usize, time: Duration) -> Result<Outcome>
 }
 
 fn start_daprd(program: &Path, namespace: &str, placement: &Server, replicas: &Replicas) -> Result<Server> {
+    let command = daprd_command(program, namespace, replicas)?;
+    start_on_loopback(command.flag(format!("--placement-host-address={}", placement.address())))
+}
+
+pub(super) fn daprd_command(program: &Path, namespace: &str, replicas: &Replicas) -> Result<ServerCommand> {
     let command = ServerCommand::without_flags(program.into())?;
     command.write("resources/state.yaml", STATE_STORE)?;
     command.write("configuration.yaml", CONFIGURATION)?;
-    let command = command
+    Ok(command
         .variable("NAMESPACE", namespace)
-        .flag("--app-id=workflows")
+        .flag(format!("--app-id={APP_ID}"))
         .flag("--config=configuration.yaml")
         .flag("--resources-path=resources")
-        .flag(format!("--placement-host-address={}", placement.address()))
-        .flag(format!("--scheduler-host-address={}", replicas.addresses().join(",")));
-    start_on_loopback(command)
+        .flag(format!("--scheduler-job-streams={}", streams_of(replicas.side)))
+        .flag(format!("--scheduler-host-address={}", replicas.addresses().join(","))))
 }
 
 /// Gives a daprd its ports, and waits until it is healthy.
