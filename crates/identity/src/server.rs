@@ -9,9 +9,12 @@
 
 mod connection;
 mod counters;
+mod fair_queue;
 mod handshake;
 mod listener;
+mod lobby;
 mod refused;
+mod threads;
 mod turns;
 
 use std::future::poll_fn;
@@ -26,6 +29,7 @@ use client_limits::{Bounds, Displaceable, Limiter, Newcomer, Permit, memory_limi
 use futures::FutureExt as _;
 use rustls::ServerConfig;
 use tokio::net::TcpListener;
+use tokio::runtime::Handle;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio_stream::Stream;
 
@@ -35,6 +39,7 @@ pub use handshake::AcceptedConnection;
 pub use listener::Listener;
 use refused::open_file_limit;
 pub use refused::refusal_delay;
+pub use threads::spawn_handshake_threads;
 
 /// Max number of concurrent handshakes. The limits are high because ten thousand sidecars may reconnect at once, and
 /// all pods of a node may share an address.
@@ -62,6 +67,8 @@ pub struct Incoming {
     silent: Stage<AcceptedConnection>,
     /// Connections whose TLS handshake is in flight.
     handshakes: Stage<Connection>,
+    /// Where they run, if not on the caller's runtime.
+    threads: Option<&'static Handle>,
 }
 
 /// One stage of connection setup: waiting for the first byte, or the handshake. It runs one task per connection, and
@@ -112,6 +119,7 @@ impl Incoming {
             listener: Listener::new(listener, tls),
             silent,
             handshakes: Stage::new(handshakes_within(memory_limit())),
+            threads: None,
         }
     }
 
@@ -121,6 +129,12 @@ impl Incoming {
     pub fn handshakes(mut self, bounds: Bounds) -> Self {
         self.handshakes = Stage::new(bounds);
         self
+    }
+
+    /// Runs the handshakes on the threads of [`spawn_handshake_threads`], if the process has them.
+    #[must_use]
+    pub fn on_handshake_threads(self) -> Self {
+        Self { threads: threads::handle(), ..self }
     }
 
     /// Counters of this listener's handshakes, for metrics.
@@ -186,7 +200,13 @@ impl Incoming {
     fn start_handshake(&mut self, accepted: AcceptedConnection) {
         let Some(permit) = self.handshakes.admit(&accepted) else { return self.listener.refuse(accepted) };
         let held = Arc::clone(&permit);
-        permit.set_handle(self.handshakes.tasks.spawn(accepted.handshake(move |activity| held.set_activity(activity))));
+        let ticket = self.listener.lobby.ticket();
+        let handshake = async move {
+            drop(ticket);
+            accepted.handshake(move |activity| held.set_activity(activity)).await
+        };
+        let _runtime = self.threads.map(Handle::enter);
+        permit.set_handle(self.handshakes.tasks.spawn(handshake));
     }
 }
 

@@ -35,7 +35,7 @@ const AT_ONCE: usize = 8;
 #[derive(Clone)]
 pub(super) struct Cpu {
     /// For the first step, in which the server signs. The backlog of an overload is here.
-    new: Turns,
+    pub(super) new: Turns,
     /// For all further steps, so that a handshake whose signature is made does not wait behind that backlog.
     begun: Turns,
 }

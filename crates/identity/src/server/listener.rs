@@ -7,13 +7,16 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use client_limits::memory_limit;
 use rustls::ServerConfig;
 use tokio::net::TcpListener;
 use tokio::time::{Instant, Sleep, sleep};
 
 use super::counters::Counters;
 use super::handshake::{AcceptedConnection, Cpu};
-use super::refused::Refused;
+use super::handshakes_within;
+use super::lobby::Lobby;
+use super::refused::{Refused, open_file_limit};
 
 /// Default timeout of a handshake. One normally takes milliseconds, but if all sidecars reconnect at once, their
 /// handshakes queue up. A sidecar itself gives up after 20 s, and daprd 1.19 at the scheduler after 5 s.
@@ -27,6 +30,7 @@ pub struct Listener {
     pub(super) tcp: TcpListener,
     tls: Option<Arc<ServerConfig>>,
     cpu: Cpu,
+    pub(super) lobby: Lobby,
     pause: Option<Pin<Box<Sleep>>>,
     refused: Refused,
     pub(super) handshake_limit: Duration,
@@ -36,10 +40,13 @@ pub struct Listener {
 impl Listener {
     /// Accepts connections from `tcp`. If `tls` is `None`, they are in plaintext.
     pub fn new(tcp: TcpListener, tls: Option<Arc<ServerConfig>>) -> Self {
+        // The unread bytes of a waiting connection take memory, like those of a handshake.
+        let (cpu, capacity) = (Cpu::new(), handshakes_within(memory_limit()).total.min(open_file_limit() / 4));
         Self {
             tcp,
             tls,
-            cpu: Cpu::new(),
+            lobby: Lobby::new(cpu.new.clone(), capacity),
+            cpu,
             pause: None,
             refused: Refused::new(),
             handshake_limit: HANDSHAKE_TIMEOUT,
@@ -59,6 +66,18 @@ impl Listener {
     }
 
     pub(super) fn poll_accept(&mut self, cx: &mut Context<'_>) -> Poll<AcceptedConnection> {
+        loop {
+            if let Some(admitted) = self.lobby.leave(cx) {
+                return Poll::Ready(admitted);
+            }
+            let accepted = ready!(self.poll_socket(cx));
+            if let Some(admitted) = self.lobby.enter(accepted) {
+                return Poll::Ready(admitted);
+            }
+        }
+    }
+
+    fn poll_socket(&mut self, cx: &mut Context<'_>) -> Poll<AcceptedConnection> {
         loop {
             if let Some(pause) = &mut self.pause {
                 ready!(pause.as_mut().poll(cx));

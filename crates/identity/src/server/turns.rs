@@ -1,15 +1,12 @@
-//! Decides whose handshake may compute next, so that a crowd of clients is served at full speed however large it is.
-//!
-//! A queue in the order of arrival would collapse: under overload, its first client is always the one that is about to
-//! give up. So the waiting addresses are served round-robin, whatever the age of their connections, and the connection
-//! of an address is drawn by lot. A flood then also delays mainly its own address.
+//! Decides whose handshake may compute next.
 
-use std::collections::{HashMap, VecDeque};
 use std::net::IpAddr;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
+
+use super::fair_queue::FairQueue;
 
 /// A semaphore that serves client addresses round-robin.
 #[derive(Clone)]
@@ -21,29 +18,29 @@ pub struct Turn(Option<Turns>);
 struct Queue {
     /// Number of permits that nobody holds. It is 0 while anybody waits.
     free: usize,
-    /// The keys of `waiting`, in the order in which they are served.
-    order: VecDeque<IpAddr>,
-    /// Includes those that have stopped waiting, until they are drawn.
-    waiting: HashMap<IpAddr, Vec<oneshot::Sender<Turn>>>,
+    waiting: FairQueue<oneshot::Sender<Turn>>,
 }
 
 impl Turns {
     pub fn new(permits: usize) -> Self {
-        Self(Arc::new(Mutex::new(Queue { free: permits, order: VecDeque::new(), waiting: HashMap::new() })))
+        Self(Arc::new(Mutex::new(Queue { free: permits, waiting: FairQueue::new() })))
+    }
+
+    /// The number of addresses that wait for a permit.
+    pub fn addresses(&self) -> usize {
+        self.0.lock().waiting.addresses()
     }
 
     /// Waits for a permit for a client at `address`. Cancel-safe.
     pub async fn take(&self, address: IpAddr) -> Turn {
         let turn = {
-            let Queue { free, order, waiting } = &mut *self.0.lock();
+            let Queue { free, waiting } = &mut *self.0.lock();
             if *free > 0 {
                 *free -= 1;
                 return Turn(Some(self.clone()));
             }
             let (waiter, turn) = oneshot::channel();
-            let of_address = waiting.entry(address).or_default();
-            order.extend(of_address.is_empty().then_some(address));
-            of_address.push(waiter);
+            waiting.push(address, waiter);
             turn
         };
         turn.await.unwrap_or(Turn(None))
@@ -53,20 +50,9 @@ impl Turns {
 impl Queue {
     /// Removes the next waiter. If there is none, the caller's permit becomes free.
     fn next(&mut self) -> Option<oneshot::Sender<Turn>> {
-        while let Some(address) = self.order.pop_front() {
-            let mut waiters = self.waiting.remove(&address).unwrap_or_default();
-            let mut draw = || (!waiters.is_empty()).then(|| waiters.swap_remove(rand::random_range(..waiters.len())));
-            let drawn = std::iter::from_fn(&mut draw).find(|waiter| !waiter.is_closed());
-            if !waiters.is_empty() {
-                self.order.push_back(address);
-                self.waiting.insert(address, waiters);
-            }
-            if drawn.is_some() {
-                return drawn;
-            }
-        }
-        self.free += 1;
-        None
+        let next = self.waiting.pop(|waiter| !waiter.is_closed());
+        self.free += usize::from(next.is_none());
+        next
     }
 }
 
