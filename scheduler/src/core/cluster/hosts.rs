@@ -117,7 +117,8 @@ pub struct Hosts {
     /// longer grace period.
     silent: BTreeSet<Arc<str>>,
     /// Whether a follower answers the leader in Raft, but has not connected to it since the election, as when it is
-    /// busy. Its address is unknown until then, so all replicas that have not connected get the longer grace period.
+    /// busy. Its address is unknown until then, so all replicas that have not connected get the longer grace period,
+    /// and the very first list waits as long.
     pub expects_follower: bool,
     /// Whether a replica that has withdrawn is still in `published`.
     is_urgent: bool,
@@ -163,7 +164,8 @@ impl Hosts {
             now.saturating_sub(*seen) < if may_be_busy { GRACE_OF_SILENT } else { GRACE }
         });
         self.silent.retain(|address| self.last_seen.contains_key(address));
-        let is_early = self.published.is_empty() && now.saturating_sub(self.started) < REPLICAS_WAIT_TIMEOUT;
+        let first_wait = if self.expects_follower { GRACE_OF_SILENT } else { REPLICAS_WAIT_TIMEOUT };
+        let is_early = self.published.is_empty() && now.saturating_sub(self.started) < first_wait;
         // While a replica is in its grace period, hold back other changes, so that several restarts cause only one new
         // list.
         let is_missing_one = self.last_seen.values().any(|(_, seen)| *seen < now);
@@ -239,6 +241,15 @@ mod tests {
         assert_eq!(hosts.clone().update(list(&["a"]), at(6500)), Some(&list(&["a"])));
         hosts.expects_follower = false;
         assert_eq!(hosts.update(list(&["a", "b"]), at(4100)), Some(&list(&["a", "b"])));
+    }
+
+    #[test]
+    fn the_very_first_list_waits_longer_for_a_live_follower() {
+        let mut hosts = Hosts::new(list(&[]), 2, at(0));
+        assert_eq!(hosts.clone().update(list(&["a"]), at(3000)), Some(&list(&["a"])));
+        hosts.expects_follower = true;
+        assert_eq!(hosts.update(list(&["a"]), at(6000)), None);
+        assert_eq!(hosts.update(list(&["a"]), at(6500)), Some(&list(&["a"])));
     }
 
     #[test]
