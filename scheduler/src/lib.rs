@@ -251,7 +251,7 @@ async fn serve_sidecars(
 ) -> Result<(), BoxError> {
     let serve = async {
         up.ready();
-        let incoming = Incoming::new(listener, peers.security.server(PeerRule::AnySpiffeId));
+        let incoming = Incoming::new(listener, peers.security.server(PeerRule::AnySpiffeId)).on_handshake_threads();
         grpc_server::serve(incoming, server, admission, stop.clone()).await
     };
     peers.clone().when_ready(stop.clone(), serve).await

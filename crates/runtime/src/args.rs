@@ -86,7 +86,8 @@ pub struct CapacityArgs<const CONNECTIONS: usize> {
     /// Limit for the connections of all clients to this replica, 16 to 10000000.
     #[arg(long, value_name = "COUNT", default_value = CONNECTIONS.to_string(), value_parser = count(16..=10_000_000))]
     pub max_connections: usize,
-    /// Threads that serve requests, 1 to 256. If unset: two, but one for sentry on up to two cores.
+    /// Threads that serve requests, 1 to 256. If unset: two, but one for the scheduler, and for sentry on up to two
+    /// cores.
     #[arg(long, value_name = "COUNT", value_parser = count(1..=256))]
     pub worker_threads: Option<usize>,
 }

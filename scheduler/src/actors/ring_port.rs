@@ -71,7 +71,7 @@ impl RingPort {
     async fn serve(&self, security: &Security, stop: &CancellationToken) -> Result<(), BoxError> {
         let Some(Ok(())) = stop.run_until_cancelled(security.ready()).await else { return Ok(()) };
         let listener = admin::listen(&self.address, self.port).await?;
-        let incoming = Incoming::new(listener, security.server(PeerRule::AnySpiffeId));
+        let incoming = Incoming::new(listener, security.server(PeerRule::AnySpiffeId)).on_handshake_threads();
         grpc_server::serve(incoming, self.service.clone(), self.admission.clone(), stop.clone()).await
     }
 }
