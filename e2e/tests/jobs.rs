@@ -6,3 +6,4 @@ pub mod compat_scheduler;
 pub mod compat_scheduler_damage;
 pub mod compat_scheduler_processes;
 pub mod compat_scheduler_rollouts;
+pub mod compat_storm;

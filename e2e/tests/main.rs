@@ -64,6 +64,7 @@ const FILES: &[&[e2e::suite::needs::Test]] = &[
     actors::compat_scheduler_placement::TESTS,
     jobs::compat_scheduler_processes::TESTS,
     jobs::compat_scheduler_rollouts::TESTS,
+    jobs::compat_storm::TESTS,
     compatibility::compat_sidecars::TESTS,
     certificates::compat_signed_workflows::TESTS,
     certificates::compat_standalone::TESTS,
