@@ -7,6 +7,7 @@
 //! Connections whose handshake fails are dropped; the stream of connections never ends. Dropping the listener closes
 //! the socket and aborts the handshakes in flight.
 
+mod bounds;
 mod connection;
 mod counters;
 mod fair_queue;
@@ -33,6 +34,7 @@ use tokio::runtime::Handle;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio_stream::Stream;
 
+use bounds::handshakes_within;
 pub use connection::Connection;
 pub use counters::Counters;
 pub use handshake::AcceptedConnection;
@@ -41,24 +43,9 @@ use refused::open_file_limit;
 pub use refused::refusal_delay;
 pub use threads::spawn_handshake_threads;
 
-/// Max number of concurrent handshakes. The limits are high because ten thousand sidecars may reconnect at once, and
-/// all pods of a node may share an address.
-const HANDSHAKES: Bounds = Bounds { total: 12_288, per_address: 1024 };
-/// Worst-case memory of one handshake, in bytes: the client sends as much as it is allowed to, and then stalls.
-const HANDSHAKE_MEMORY: u64 = 64 << 10;
-/// The handshakes of one listener may use at most `1 / MEMORY_PART` of the container's memory limit, but
-/// `HANDSHAKES.per_address` of them are allowed however low that limit is. A service has up to three ports with TLS.
-const MEMORY_PART: u64 = 8;
 /// Max number of connections that have sent nothing yet, further capped at a quarter of the open-file limit. Each needs
 /// only about 1 KiB, so they have a limit of their own and do not displace handshakes.
 const SILENT: usize = 8192;
-
-/// Scales the limits of concurrent handshakes to the container's `memory_limit` in bytes. Anybody can cause this use of
-/// memory, because a client needs no certificate to begin a handshake.
-fn handshakes_within(memory_limit: Option<u64>) -> Bounds {
-    let fitting = memory_limit.and_then(|limit| usize::try_from(limit / MEMORY_PART / HANDSHAKE_MEMORY).ok());
-    Bounds { total: fitting.unwrap_or(usize::MAX).clamp(HANDSHAKES.per_address, HANDSHAKES.total), ..HANDSHAKES }
-}
 
 /// A listener that does the TLS handshakes itself, and yields connections that are ready for use.
 pub struct Incoming {
@@ -215,16 +202,5 @@ impl Stream for Incoming {
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         self.poll_accept(cx, &|_| false).map(|connection| Some(Ok(connection)))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn handshakes_fit_into_the_memory_limit() {
-        let limits = [Some(64 << 20), Some(512 << 20), Some(2 << 30), Some(u64::MAX), None];
-        assert_eq!(limits.map(|limit| handshakes_within(limit).total), [1024, 1024, 4096, 12_288, 12_288]);
     }
 }

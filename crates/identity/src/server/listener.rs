@@ -12,9 +12,9 @@ use rustls::ServerConfig;
 use tokio::net::TcpListener;
 use tokio::time::{Instant, Sleep, sleep};
 
+use super::bounds::handshakes_within;
 use super::counters::Counters;
 use super::handshake::{AcceptedConnection, Cpu};
-use super::handshakes_within;
 use super::lobby::Lobby;
 use super::refused::{Refused, open_file_limit};
 
