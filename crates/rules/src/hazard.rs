@@ -89,7 +89,7 @@ pub enum Hazard {
 }
 
 impl Hazard {
-    /// Whether this hazard prevents replacing a pod for `purpose`. docs/restart.md shows the same rules as a table.
+    /// Whether this hazard prevents replacing a pod for `purpose`. docs/internals/operator.md shows the same rules as a table.
     pub fn stops(&self, purpose: Purpose) -> bool {
         use Purpose::{ActorsMoved, EndingRoot, OldRoot, Restart, Stranded, Watchdog};
         match self {
@@ -124,7 +124,8 @@ mod tests {
 
     #[test]
     fn the_manual_has_the_table() {
-        let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/restart.md")).unwrap();
+        let page =
+            std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/internals/operator.md")).unwrap();
         for (words, hazards) in [
             ("opts out", vec![OptedOut]),
             ("no controller", vec![BarePod]),
