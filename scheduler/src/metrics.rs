@@ -148,11 +148,7 @@ impl Metrics {
         r.register("raft_replication_lag_seconds", help, metrics.lag_seconds.clone());
         let help = "1 if the jobs of upstream's scheduler cannot be migrated";
         r.register("takeover_blocked", help, metrics.takeover_blocked.clone());
-        r.register(
-            "parked_jobs",
-            "Times that a job was suspended because its schedule cannot be read",
-            metrics.parked.clone(),
-        );
+        r.register("parked_jobs", "Suspensions of jobs whose schedule cannot be read", metrics.parked.clone());
         r.register("store_format", "Format of the store, as this replica knows it", metrics.format.clone());
         let help = "Jobs of upstream's scheduler that could not be used";
         r.register("takeover_omitted_jobs", help, metrics.omitted.clone());

@@ -225,6 +225,7 @@ fn violations(fault: Fault, steps: &[Step]) -> Vec<String> {
     if fault == Fault::None {
         world.check_rebuild();
     }
+    world.check_finished_changes();
     world.violations
 }
 
@@ -403,6 +404,32 @@ fn a_new_operator_learns_from_the_ledger_what_a_sidecar_has_missed() {
         assert_eq!(violations(Fault::None, &steps), Vec::<String>::new());
         assert_ne!(violations(Fault::KeepsNoLedger, &steps), Vec::<String>::new());
     }
+}
+
+/// A Component that does not start is changed to one whose Secret cannot exist.
+#[test]
+fn a_reload_that_waits_for_an_unfinished_trial_arrives_after_the_correction() {
+    let store = |kind: ApiKind, secret, scopes| Step::Store {
+        kind: kind.index(),
+        namespace: 0,
+        name: 0,
+        spec: 0,
+        secret,
+        elsewhere: false,
+        scopes,
+        label: 0,
+        bad: true,
+    };
+    let steps = [
+        Step::Start { release: 0, namespace: 0, app: 0, configuration: 0 },
+        Step::ListAll { operator: 0 },
+        store(ApiKind::Component, 4, 0),
+        store(ApiKind::Component, 3, 2),
+        store(ApiKind::Resiliency, 0, 2),
+        Step::Start { release: 2, namespace: 0, app: 1, configuration: 2 },
+        Step::Call { at: 5, which: 2 },
+    ];
+    assert_eq!(violations(Fault::None, &steps), Vec::<String>::new());
 }
 
 /// Number of runs by default. They are enough to notice each [`Fault`].

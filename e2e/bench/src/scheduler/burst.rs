@@ -12,7 +12,7 @@ use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
-use tokio_util::task::AbortOnDropHandle;
+use tokio::task::JoinSet;
 
 use super::replicas::Replicas;
 use super::setup::{SCHEDULING, Setup};
@@ -31,7 +31,7 @@ pub async fn measure(setup: &Setup<'_>, application: &Application, side: Side) -
     let port = listener.local_addr()?.port();
     let count = async |State(arrived): State<Arc<Semaphore>>| arrived.add_permits(1);
     let app = Router::new().route("/job/{name}", post(count)).with_state(Arc::clone(&arrived));
-    let _app = AbortOnDropHandle::new(tokio::spawn(axum::serve(listener, app).into_future()));
+    let _app = JoinSet::from_iter([axum::serve(listener, app).into_future()]);
     let replicas = Replicas::start(&setup.programs, side).await?;
     let command = daprd_command(&application.daprd, NAMESPACE, &replicas)?.flag(format!("--app-port={port}"));
     // daprd calls the app before it is healthy, so this thread must keep serving.

@@ -18,6 +18,8 @@ use crate::sim::truth::{Id, Stored};
 
 /// An invalid name of a Secret. Sidecars keep their version of an object that refers to it.
 pub const IMPOSSIBLE: &str = "not a name";
+/// The kinds whose changes make a sidecar start again, and so load the newest version of each Component.
+const RELOADING: [ApiKind; 3] = [ApiKind::Configuration, ApiKind::HttpEndpoint, ApiKind::Resiliency];
 
 impl World {
     pub(super) fn check_visible(&mut self, at: usize, json: &str, place: &str) {
@@ -143,11 +145,29 @@ impl World {
                 continue;
             }
             let has_stream = |kind: &ApiKind| sidecar.streams.contains_key(kind);
-            for kind in ApiKind::ALL.into_iter().filter(has_stream).collect::<Vec<_>>() {
+            let reloads_wait = self.unfinished_changes().any(|(id, object)| sidecar.is_to_have(id, object));
+            let is_due = |kind: &ApiKind| !(reloads_wait && RELOADING.contains(kind));
+            for kind in ApiKind::ALL.into_iter().filter(has_stream).filter(is_due).collect::<Vec<_>>() {
                 if kind != ApiKind::Configuration || self.is_assigned(at) {
                     self.check_kind(at, kind);
                 }
             }
+        }
+    }
+
+    /// The changed Components that lack a value. The trial of such a change, or of the one before it, cannot end.
+    fn unfinished_changes(&self) -> impl Iterator<Item = (&Id, &Stored)> {
+        let is_changed = |object: &Stored| object.kind == ApiKind::Component && object.generation > 1;
+        self.truth.objects.iter().filter(move |(_, object)| is_changed(object) && self.lacks_value(object))
+    }
+
+    /// Removes the references of those Components, and checks that the reloads that have waited for them arrive.
+    pub fn check_finished_changes(&mut self) {
+        let unfinished: Vec<Stored> = self.unfinished_changes().map(|(_, object)| object.clone()).collect();
+        if !unfinished.is_empty() {
+            unfinished.into_iter().for_each(|object| self.store(Stored { secret: None, ..object }));
+            self.settle_all(4);
+            self.check_convergence();
         }
     }
 
