@@ -165,7 +165,9 @@ impl World {
     pub fn check_finished_changes(&mut self) {
         let unfinished: Vec<Stored> = self.unfinished_changes().map(|(_, object)| object.clone()).collect();
         if !unfinished.is_empty() {
-            unfinished.into_iter().for_each(|object| self.store(Stored { secret: None, ..object }));
+            for object in unfinished {
+                self.store(Stored { secret: None, ..object });
+            }
             self.settle_all(4);
             self.check_convergence();
         }
