@@ -432,6 +432,21 @@ fn a_reload_that_waits_for_an_unfinished_trial_arrives_after_the_correction() {
     assert_eq!(violations(Fault::None, &steps), Vec::<String>::new());
 }
 
+/// A Component on trial gets a reference to a missing Secret, and a sidecar starts with that version.
+#[test]
+fn the_end_of_a_trial_does_not_take_a_sidecar_back_to_an_older_version() {
+    let steps = [
+        object(ApiKind::Component, 0, 0),
+        object(ApiKind::Component, 1, 4),
+        Step::ListAll { operator: 0 },
+        Step::List { operator: 0, kind: ApiKind::Component.index() },
+        object(ApiKind::Component, 1, 0),
+        Step::Start { release: 2, namespace: 0, app: 0, configuration: 2 },
+        object(ApiKind::Configuration, 0, 0),
+    ];
+    assert_eq!(violations(Fault::None, &steps), Vec::<String>::new());
+}
+
 /// Number of runs by default. They are enough to notice each [`Fault`].
 const RUNS: u32 = 96;
 

@@ -210,10 +210,17 @@ impl Index {
         self.sidecars.iter().flat_map(|(id, sidecar)| sidecar.streams(Component).map(move |stream| (id, stream)))
     }
 
+    /// The version on trial, unless the sidecar is outside its scope, or has started with a later one that lacks a Secret.
+    fn version_to_try(&self, name: &str, id: &SidecarId) -> Option<&Arc<ObjectVersion>> {
+        let (name, entry) = self.objects.entries(Component).get_key_value(name)?;
+        let is_ahead =
+            !entry.is_complete() && self.sidecars.get(id).is_some_and(|it| it.has_unresolved(Component, name));
+        entry.announced_to(&id.app_id).filter(|_| !is_ahead)
+    }
+
     /// Whether the sidecar would really start the newest version if it got it.
     fn can_try(&self, name: &str, trial: &Trial, id: &SidecarId, connection: u64) -> bool {
-        let is_in_scope =
-            self.objects.entries(Component).get(name).and_then(|it| it.announced_to(&id.app_id)).is_some();
+        let is_in_scope = self.version_to_try(name, id).is_some();
         let is_change = match trial.running.get(&connection) {
             Some(Running::Newest) | None => false,
             Some(Running::Nothing) => true,
@@ -280,8 +287,7 @@ impl Index {
             Some(Running::Older(_)) => Change::Updated,
             Some(Running::Nothing | Running::Unknown) => Change::Created,
         };
-        let entry = self.objects.entries(Component).get(trial.newest.name());
-        let newest = entry.and_then(|entry| entry.announced_to(&id.app_id));
+        let newest = self.version_to_try(trial.newest.name(), id);
         effects.events.extend(newest.map(|it| (stream, Event { change, version: Arc::clone(it), at: effects.now })));
     }
 
