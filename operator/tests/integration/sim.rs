@@ -253,6 +253,12 @@ fn object(kind: ApiKind, name: usize, secret: usize) -> Step {
     Step::Store { kind, namespace: 0, name, spec: 0, secret, elsewhere: false, scopes: 0, label: 0, bad: false }
 }
 
+/// The object `a`. As a Component without a Secret, it does not start.
+fn bad_object(kind: ApiKind, secret: usize, scopes: usize) -> Step {
+    let kind = kind.index();
+    Step::Store { kind, namespace: 0, name: 0, spec: 0, secret, elsewhere: false, scopes, label: 0, bad: true }
+}
+
 /// The Configuration was just created, and no watch has reported it yet.
 #[test]
 fn a_sidecar_that_is_quicker_than_its_configuration_exits_and_nobody_harmed_it() {
@@ -409,23 +415,12 @@ fn a_new_operator_learns_from_the_ledger_what_a_sidecar_has_missed() {
 /// A Component that does not start is changed to one whose Secret cannot exist.
 #[test]
 fn a_reload_that_waits_for_an_unfinished_trial_arrives_after_the_correction() {
-    let store = |kind: ApiKind, secret, scopes| Step::Store {
-        kind: kind.index(),
-        namespace: 0,
-        name: 0,
-        spec: 0,
-        secret,
-        elsewhere: false,
-        scopes,
-        label: 0,
-        bad: true,
-    };
     let steps = [
         Step::Start { release: 0, namespace: 0, app: 0, configuration: 0 },
         Step::ListAll { operator: 0 },
-        store(ApiKind::Component, 4, 0),
-        store(ApiKind::Component, 3, 2),
-        store(ApiKind::Resiliency, 0, 2),
+        bad_object(ApiKind::Component, 4, 0),
+        bad_object(ApiKind::Component, 3, 2),
+        bad_object(ApiKind::Resiliency, 0, 2),
         Step::Start { release: 2, namespace: 0, app: 1, configuration: 2 },
         Step::Call { at: 5, which: 2 },
     ];
@@ -443,6 +438,25 @@ fn the_end_of_a_trial_does_not_take_a_sidecar_back_to_an_older_version() {
         object(ApiKind::Component, 1, 0),
         Step::Start { release: 2, namespace: 0, app: 0, configuration: 2 },
         object(ApiKind::Configuration, 0, 0),
+    ];
+    assert_eq!(violations(Fault::None, &steps), Vec::<String>::new());
+}
+
+/// The sidecar has come from another replica, and its connection breaks while the reload waits for a trial.
+#[test]
+fn a_reload_that_waits_for_a_trial_outlasts_a_broken_connection() {
+    let steps = [
+        Step::ListAll { operator: 1 },
+        Step::Call { at: 1, which: 1 },
+        Step::Call { at: 1, which: 5 },
+        bad_object(ApiKind::Component, 0, 0),
+        Step::Settle { at: 1 },
+        Step::Restart { operator: 1 },
+        bad_object(ApiKind::Component, 4, 2),
+        bad_object(ApiKind::HttpEndpoint, 4, 2),
+        Step::Settle { at: 1 },
+        Step::Break { at: 1 },
+        Step::Settle { at: 1 },
     ];
     assert_eq!(violations(Fault::None, &steps), Vec::<String>::new());
 }

@@ -182,6 +182,11 @@ impl Index {
         };
         if change != Change::Deleted && self.must_not_reload(id) {
             self.deferred.insert(id.clone());
+            // When its stream ends, a sidecar is assumed to have received all objects whose copies are unknown.
+            if let Some(sidecar) = self.sidecars.get_mut(id).filter(|it| it.copy_of(kind, name) == SidecarCopy::Unknown)
+            {
+                sidecar.doubt(kind, name);
+            }
             return;
         }
         let Some(sidecar) = self.sidecars.get_mut(id).filter(|sidecar| sidecar.has_stream(kind)) else {

@@ -82,6 +82,9 @@ impl World {
             if kind.pushes_rotated_secrets() {
                 allowed += count(&self.truth.rotations) - count(&sidecar.born_rotations);
             }
+            // A new operator knows no readable version, so it follows the scopes of an unreadable one.
+            allowed +=
+                u32::from(self.truth.objects.get(&id).is_some_and(|it| it.is_unreadable && !it.is_for(sidecar.app)));
             let harmed = sidecar.harmed.entry(id.clone()).or_default();
             *harmed += 1;
             let operator = sidecar.connection.map(|connection| connection.operator);
