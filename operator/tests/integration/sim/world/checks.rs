@@ -164,9 +164,9 @@ impl World {
         self.truth.objects.iter().filter(move |(_, object)| is_changed(object) && self.lacks_value(object))
     }
 
-    /// Removes the references of those Components, and checks that the reloads that have waited for them arrive.
+    /// Removes the references to missing values, and checks that all changes that have waited for them arrive.
     pub fn check_finished_changes(&mut self) {
-        let unfinished: Vec<Stored> = self.unfinished_changes().map(|(_, object)| object.clone()).collect();
+        let unfinished: Vec<Stored> = self.truth.objects.values().filter(|it| self.lacks_value(it)).cloned().collect();
         if !unfinished.is_empty() {
             for object in unfinished {
                 self.store(Stored { secret: None, ..object });
@@ -199,10 +199,11 @@ impl World {
     /// Whether the sidecar may lack the object because of its Secret.
     fn may_lack(&self, object: &Stored, has_other: bool) -> bool {
         object.secret.as_ref().is_some_and(|(secret, _)| secret == IMPOSSIBLE)
-            || self.lacks_value(object) && object.kind == ApiKind::Configuration
-            // A component does not start without its value. An operator also withholds either kind if the key was missing
-            // at its own start, because the sidecar may have the value from before.
-            || self.lacks_value(object) && matches!(object.kind, ApiKind::Component | ApiKind::McpServer) && !has_other
+            // An operator withholds an MCPServer if the key was missing at its own start, because the sidecar may have the
+            // value from before.
+            || self.lacks_value(object) && matches!(object.kind, ApiKind::Configuration | ApiKind::McpServer)
+            // A component does not start without its value.
+            || self.lacks_value(object) && object.kind == ApiKind::Component && !has_other
     }
 
     /// Whether the object refers to a Secret or key that does not exist.
