@@ -1,4 +1,4 @@
-# Every deliberate difference between our definitions and upstream's of 1.19.0, descriptions and the status aside.
+# Every deliberate difference between our definitions and upstream's of 1.19.3, descriptions and the status aside.
 # `tests/chart/definitions.rs` fails on a difference that is not here and on an entry that no longer differs.
 
 - file: components.yaml

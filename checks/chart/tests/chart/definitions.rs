@@ -1,4 +1,4 @@
-//! Compares our definitions with upstream's in the Go module of 1.19.0. `crd-differences.yaml` lists
+//! Compares our definitions with upstream's in the Go module of 1.19.3. `crd-differences.yaml` lists
 //! all deliberate differences but the status and its columns, which only ours have. Descriptions are not compared,
 //! because ours are written anew.
 

@@ -1,4 +1,4 @@
-# Every deliberate difference between what our chart and upstream's of 1.19.0 render for the cases
+# Every deliberate difference between what our chart and upstream's of 1.19.3 render for the cases
 # of `cases/`. `*` stands for any text. `upstream.rs` fails on a difference that no entry covers and
 # on an entry that covers none.
 
