@@ -63,7 +63,7 @@ pub struct Pod {
     pub number: usize,
     pub namespace: String,
     pub token: String,
-    /// Its certificate is signed in advance, because upstream's sentry serves only five sidecars a second.
+    /// Its certificate is signed in advance. Sentry is measured by its restart.
     pub identity: String,
 }
 

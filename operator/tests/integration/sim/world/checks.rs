@@ -82,9 +82,7 @@ impl World {
             if kind.pushes_rotated_secrets() {
                 allowed += count(&self.truth.rotations) - count(&sidecar.born_rotations);
             }
-            // A new operator knows no readable version, so it follows the scopes of an unreadable one.
-            allowed +=
-                u32::from(self.truth.objects.get(&id).is_some_and(|it| it.is_unreadable && !it.is_for(sidecar.app)));
+            allowed += u32::from(self.truth.objects.get(&id).is_some_and(|it| may_be_withdrawn(it, sidecar.app)));
             let harmed = sidecar.harmed.entry(id.clone()).or_default();
             *harmed += 1;
             let operator = sidecar.connection.map(|connection| connection.operator);
@@ -265,6 +263,11 @@ impl World {
             }
         }
     }
+}
+
+/// A new operator knows no readable version of an object, so it follows the scopes of the unreadable one.
+fn may_be_withdrawn(object: &Stored, app: &str) -> bool {
+    object.is_unreadable && !object.is_for(app)
 }
 
 /// The running objects of a kind, without the values of Secrets.
