@@ -54,7 +54,7 @@ pub struct Incoming {
     silent: Stage<AcceptedConnection>,
     /// Connections whose TLS handshake is in flight.
     handshakes: Stage<Connection>,
-    /// Where they run, if not on the caller's runtime.
+    /// The runtime on which handshakes run. With `None`, it is that of the caller.
     threads: Option<&'static Handle>,
 }
 

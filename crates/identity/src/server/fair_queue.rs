@@ -7,7 +7,7 @@
 use std::collections::{HashMap, VecDeque};
 use std::net::IpAddr;
 
-/// Clients that have left stay in it, and count, until they are drawn or [swept out](Self::retain).
+/// The waiting clients, by address. Those that have left stay in it, and count, until they are drawn or [swept out](Self::retain).
 pub struct FairQueue<T> {
     /// The keys of `waiting`, in the order in which they are served.
     order: VecDeque<IpAddr>,

@@ -18,18 +18,19 @@ use super::fair_queue::FairQueue;
 use super::handshake::AcceptedConnection;
 use super::turns::Turns;
 
-/// The number of addresses waiting for a turn that makes a crowd. So a flood from a few addresses cannot
-/// keep others in the lobby.
+/// Connections are held back while this many addresses wait for a turn. Addresses are counted and not connections, so that
+/// a flood from a few of them cannot keep others in the lobby.
 const CROWD: usize = 64;
 /// Interval at which connections are let in. Two cores need longer for the handshakes of a [`CROWD`].
 const TICK: Duration = Duration::from_millis(4);
 /// Interval at which the connections of clients that have left are closed.
 const SWEEP: Duration = Duration::from_secs(1);
 
+/// The accepted connections of one listener that may not begin their handshake yet.
 pub struct Lobby {
     /// The turns for which connections wait after the lobby.
     turns: Turns,
-    /// Has a further owner for each [`Ticket`].
+    /// Each [`Ticket`] holds a clone, so the reference count is one more than the number of tickets.
     tickets: Arc<()>,
     waiting: FairQueue<AcceptedConnection>,
     capacity: usize,
@@ -44,6 +45,7 @@ pub struct Ticket(#[expect(dead_code, reason = "only the number of owners is rea
 
 impl Lobby {
     pub fn new(turns: Turns, capacity: usize) -> Self {
+        // The first tick is due at once.
         let (waiting, tick) = (FairQueue::new(), Box::pin(sleep(Duration::ZERO)));
         Self { turns, tickets: Arc::default(), waiting, capacity, room: 0, tick, swept: Instant::now() }
     }

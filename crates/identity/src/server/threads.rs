@@ -21,7 +21,7 @@ pub(super) fn handle() -> Option<&'static Handle> {
     THREADS.get().map(Runtime::handle)
 }
 
-/// Where the container is short of CPU time, Linux then gives this thread about a tenth of a busy worker's share.
+/// Lowers the priority of the calling thread. When CPU time is short, it then gets about a tenth of a busy worker's share.
 fn lower_priority() {
     #[cfg(target_os = "linux")]
     if let Err(error) = rustix::process::nice(10) {

@@ -63,7 +63,7 @@ pub struct Pod {
     pub number: usize,
     pub namespace: String,
     pub token: String,
-    /// Its certificate is signed in advance. Sentry is measured by its restart.
+    /// The sidecar's certificates and key in PEM. They are signed in advance, so only the restart of sentry measures signing.
     pub identity: String,
 }
 

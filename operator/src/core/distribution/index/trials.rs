@@ -220,7 +220,7 @@ impl Index {
 
     /// Whether the sidecar would really start the newest version if it got it.
     fn can_try(&self, name: &str, trial: &Trial, id: &SidecarId, connection: u64) -> bool {
-        let is_in_scope = self.version_to_try(name, id).is_some();
+        let may_get_it = self.version_to_try(name, id).is_some();
         let is_change = match trial.running.get(&connection) {
             Some(Running::Newest) | None => false,
             Some(Running::Nothing) => true,
@@ -228,7 +228,7 @@ impl Index {
         };
         // Only daprd 1.18 and later watches Resiliencies.
         let is_recent = self.sidecars.get(id).is_some_and(|sidecar| sidecar.has_stream(ApiKind::Resiliency));
-        is_in_scope && is_change && !trial.unfit.contains(&connection) && (is_recent || !trial.is_of_actor_store())
+        may_get_it && is_change && !trial.unfit.contains(&connection) && (is_recent || !trial.is_of_actor_store())
     }
 
     /// Whether a reload would cancel the start of a Component in the sidecar, or give it one that has not passed its

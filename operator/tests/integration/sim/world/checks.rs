@@ -18,8 +18,6 @@ use crate::sim::truth::{Id, Stored};
 
 /// An invalid name of a Secret. Sidecars keep their version of an object that refers to it.
 pub const IMPOSSIBLE: &str = "not a name";
-/// The kinds whose changes make a sidecar start again, and so load the newest version of each Component.
-const RELOADING: [ApiKind; 3] = [ApiKind::Configuration, ApiKind::HttpEndpoint, ApiKind::Resiliency];
 
 impl World {
     pub(super) fn check_visible(&mut self, at: usize, json: &str, place: &str) {
@@ -147,7 +145,7 @@ impl World {
             }
             let has_stream = |kind: &ApiKind| sidecar.streams.contains_key(kind);
             let reloads_wait = self.unfinished_changes().any(|(id, object)| sidecar.is_to_have(id, object));
-            let is_due = |kind: &ApiKind| !(reloads_wait && RELOADING.contains(kind));
+            let is_due = |kind: &ApiKind| !(reloads_wait && kind.is_remembered());
             for kind in ApiKind::ALL.into_iter().filter(has_stream).filter(is_due).collect::<Vec<_>>() {
                 if kind != ApiKind::Configuration || self.is_assigned(at) {
                     self.check_kind(at, kind);
