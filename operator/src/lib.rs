@@ -4,18 +4,21 @@
 //! Watches of the API server feed one index ([`resource_store`], decisions in [`core`]). Lists and streams read it.
 //! Every replica serves sidecars; only the leader changes Services, pods and the status of resources.
 //!
+//! A *ledger* records the last change of each resource in a namespace, and the replicas share the ledgers through a
+//! ConfigMap. In a *trial*, one sidecar gets a new or changed Component before the others.
+//!
 //! | task | owns | receives from | sends to | ends |
 //! |---|---|---|---|---|
 //! | operator.health, operator.metrics, operator.state | listeners | HTTP | HTTP | stop |
 //! | operator.identity | SVID, trust anchors | sentry, anchor file | watch channel | stop, or refused first SVID |
 //! | operator.watch.* (one per kind, pods and Services, of each watched namespace) | a watch | API server | store | stop |
 //! | operator.secrets | requests and watches of Secrets | store, API server | store | stop |
-//! | operator.ledgers | a watch of their ConfigMap | store, API server | store, API server | stop |
+//! | operator.ledgers | a watch of the ledgers' ConfigMap | store, API server | store, API server | stop |
 //! | operator.trials | reads of pods | timer, store, API server | store | stop |
 //! | operator.api | connections of sidecars | gRPC | store | at most 5 s after stop |
 //! | operator.webhook | connections of the API server | HTTPS | HTTPS | at most 20 s after stop |
 //! | operator.crd | – | trust anchors, API server | the CRD, operator.events | stop |
-//! | operator.registration | token of the webhooks | trust anchors, lease, API server | their configuration, operator.webhook | stop |
+//! | operator.registration | the random token in the webhooks' URLs | trust anchors, lease, API server | their configuration, operator.webhook | stop |
 //! | operator.conditions | unwritten statuses | lease, store | API server, operator.events | stop |
 //! | operator.lease | the Lease | API server | watch channel | stop |
 //! | operator.services | workloads and due Services | lease, API server | API server, operator.events | stop |

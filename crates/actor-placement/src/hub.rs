@@ -4,8 +4,8 @@
 //! It never waits for a peer: *orders* (LOCK, UPDATE, UNLOCK) go into bounded queues, and Raft proposals run in tasks
 //! of their own. Streams belong to the replica that the sidecar is connected to, and survive a change of leaders. The
 //! state machines of the namespaces exist only on the leader; a new leader restores them from the replicated state. On
-//! a follower, the hub forwards the messages of its streams to the leader over a *link*. A replica may keep streams
-//! only while it has a *lease*, which a leader with a quorum renews.
+//! a follower, the hub forwards the messages of its streams to the leader over a *link*. A replica ends its streams
+//! a grace period after its *lease* has expired. A leader with a quorum renews that lease.
 //!
 //! One namespace cannot delay the others for long: the size of messages and tables is bounded, so each input takes
 //! little time, and links and namespaces have their own shares of the input queues. The periodic check of leases has

@@ -1,4 +1,4 @@
-//! Repeats a step that has failed only because the machine or the network was slow.
+//! Repeats a step whose error looks temporary, such as a timeout or an unavailable server.
 
 use std::fmt::{self, Display};
 use std::thread;

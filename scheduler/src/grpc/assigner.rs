@@ -40,8 +40,8 @@ impl Assigner {
         Self { address, streams: Arc::default() }
     }
 
-    /// Starts the assignment for a sidecar that asks this replica for its lists. It avoids this replica, unless the sidecar
-    /// already gets its jobs here.
+    /// Starts to choose the replica for the jobs of a sidecar that has opened `WatchHosts` here. Another replica is
+    /// preferred, so that one failure does not end both streams, unless the sidecar already gets its jobs here.
     pub(super) fn assign(&self, peer: Option<&Peer>) -> Assignment {
         let sidecar = key(peer);
         let is_here = self.streams.lock().contains_key(&sidecar);

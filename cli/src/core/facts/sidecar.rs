@@ -177,7 +177,7 @@ impl Sidecar {
         }
     }
 
-    /// The actor types that the app has registered with its sidecar, even if the sidecar does not currently host them.
+    /// The actor types that the sidecar lists, with daprd's own ones for workflows, even if it does not host them now.
     pub fn actor_types(&self) -> impl Iterator<Item = &ActiveActors> {
         self.reported.iter().flat_map(|reported| &reported.actor_runtime.active_actors)
     }

@@ -56,8 +56,8 @@ pub fn causes(app: &Subject<'_>, hosts: &Hosts<'_>) -> Vec<Cause> {
 
 /// The cause if a sidecar has actor types, but lacks an actor state store or a connection to placement.
 fn unplaced(app: &Subject<'_>, sidecar: Running<'_>) -> Option<Cause> {
-    // A missing store is a fault only for the app's own actor types, because an SDK may register a workflow worker that
-    // the app never uses.
+    // A missing store is a fault only from daprd 1.18 on. It is none for workflows alone, because an SDK may register a
+    // workflow worker that the app never uses.
     let own = sidecar.actor_types().find(|name| !name.starts_with(INTERNAL));
     let what = own.map_or_else(|| "workflows".into(), |name| format!("the actor type {name}"));
     let reported = sidecar.reported().filter(|_| sidecar.actor_types().next().is_some())?;

@@ -27,14 +27,15 @@ pub const PAUSE: SignedDuration = SignedDuration::from_secs(75);
 /// How many of the requests to a peer fail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Extent {
-    /// All requests between the scrapes failed, or all except the reads of state.
+    /// All requests between the scrapes failed, or all except the reads of state. Only here does a refusal, which is a
+    /// possibly normal answer such as a 404, count as a failure.
     All,
-    /// Between the scrapes, only some requests failed.
+    /// Between the scrapes, only some requests ended in an error.
     Some,
-    /// No request ended between the scrapes. Before that, at least `FAILURES` failed, and none ever succeeded.
+    /// No request ended between the scrapes. Before that, at least `FAILURES` ended in an error, and none ever succeeded.
     Ever,
-    /// No request ended between the scrapes, but some failed earlier. This is reported only if other evidence supports
-    /// it.
+    /// No request ended between the scrapes, but earlier ones ended in an error. This is reported only if other
+    /// evidence supports it.
     Past,
 }
 
@@ -58,13 +59,13 @@ impl<'a> Symptom<'a> {
             let total = reading.total.get(peer).unwrap_or(counts);
             let recent = reading.recent.get(peer).filter(|it| it.successes + it.failures() > 0.0);
             let extent = match recent {
-                // The caller's sidecar reports the refusals of an app.
+                // Calls that this app has only answered with a 404 or the like are reported for the calling app.
                 Some(it) if it.errors == 0.0 && peer.kind == Kind::Serve => return None,
                 Some(it) if it.only_fails() => Extent::All,
                 Some(it) if it.errors > 0.0 => Extent::Some,
-                // Ignore old failures that prove nothing. Requests without a recorded path include probes, which fail
-                // while a sidecar starts. Ambiguous failures of publishing have no topic, while the successes are
-                // counted by topic.
+                // Two kinds of old failures prove nothing. `Api` requests include probes, which fail while a sidecar
+                // starts. Errors of publishing that may be normal refusals are counted without their topic, apart from
+                // the successes, so publishing would seem never to have worked.
                 None if peer.kind == Kind::Api || peer.kind == Kind::Publish && total.ambiguous > 0.0 => return None,
                 None if total.only_fails() && total.errors >= FAILURES.into() => Extent::Ever,
                 None if total.errors > 0.0 => Extent::Past,
@@ -95,9 +96,12 @@ impl<'a> Symptom<'a> {
         self.counts.errors > self.counts.refusals && self.total.proper_successes() >= HABIT.into()
     }
 
-    /// Whether the counters show a persistent failure. They have no timestamps, so this is an estimate: at the current
-    /// failure rate, the failures so far took at least `REPEATS`. It also holds if no request has ever succeeded and at
-    /// least one has failed per minute of the sidecar's `age`, which excludes an old burst.
+    /// Whether the counters show a persistent failure. They have no timestamps, so this is an estimate. It takes
+    /// `FAILURES` failures, or `RETRIES` for deliveries that daprd retries, and one of these:
+    ///
+    /// - All requests fail now, not by chance, and at this rate the failures so far took at least `REPEATS`.
+    /// - No request has ever succeeded, the sidecar's `age` is at least a minute, and there is a failure for each minute
+    ///   of it, which excludes an old burst.
     pub fn has_lasted(&self, age: Option<SignedDuration>) -> bool {
         let is_retried = self.peer.kind.is_inbound() && !matches!(self.peer.kind, Kind::Serve | Kind::InputBinding);
         let (failures, minutes) = (self.total.failures(), age.map_or(0.0, |age| age.as_secs_f64() / 60.0));

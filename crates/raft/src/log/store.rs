@@ -152,7 +152,7 @@ struct Shared {
     history: Mutex<History>,
     /// The history of the leader that is sending a snapshot.
     offered: Mutex<History>,
-    /// Until when the member counts as voting. See [`Store::is_voting`].
+    /// Until when the member counts as busy with writing a vote to its disk. See [`Store::is_voting`].
     voting_until: Mutex<Option<tokio::time::Instant>>,
     /// The index of the last entry that the previous process had synced, if it has passed that on. See
     /// [`Store::reopen`].

@@ -28,7 +28,7 @@ enum Other {
     Means(&'static str),
     /// The effect is unknown: the component's documentation lists the choices, but its code is not known to enforce
     /// them.
-    Undocumented,
+    UnknownEffect,
 }
 
 /// Keys with a fixed set of values. Each row has a substring of the component type, the key, its values separated by
@@ -40,7 +40,7 @@ const CHOICES: [(&str, &str, &str, Other); 26] = [
     (".kafka", "authType", "none password mtls certificate oidc oidc_private_key_jwt awsiam", Other::RefusedInAnyCase),
     (".kafka", "initialOffset", "newest oldest", Other::RefusedInAnyCase),
     (".kafka", "saslMechanism", "SHA-256 SHA-512 PLAINTEXT PLAIN", Other::Means("PLAINTEXT")),
-    (".kafka", "consumerGroupRebalanceStrategy", "range sticky roundrobin", Other::Undocumented),
+    (".kafka", "consumerGroupRebalanceStrategy", "range sticky roundrobin", Other::UnknownEffect),
     ("", "queryExecMode", "cache_statement cache_describe describe_exec exec simple_protocol", Other::Refused),
     (".jetstream", "deliverPolicy", "all last new sequence time", Other::Refused),
     (".jetstream", "ackPolicy", "explicit all none", Other::Means("explicit")),
@@ -48,30 +48,30 @@ const CHOICES: [(&str, &str, &str, Other); 26] = [
     (".cassandra", "consistency", "Any One Two Three Quorum All LocalQuorum EachQuorum LocalOne", Other::Refused),
     (".mongodb", "readConcern", "available local linearizable majority snapshot", Other::Refused),
     (".redis", "redisType", "node cluster sentinel", Other::Means("node")),
-    (".rabbitmq", "exchangeKind", "fanout topic direct headers", Other::Undocumented),
-    (".rabbitmq", "concurrency", "parallel single", Other::Undocumented),
-    (".kinesis", "mode", "shared extended", Other::Undocumented),
-    (".blobstorage", "publicAccessLevel", "none blob container", Other::Undocumented),
+    (".rabbitmq", "exchangeKind", "fanout topic direct headers", Other::UnknownEffect),
+    (".rabbitmq", "concurrency", "parallel single", Other::UnknownEffect),
+    (".kinesis", "mode", "shared extended", Other::UnknownEffect),
+    (".blobstorage", "publicAccessLevel", "none blob container", Other::UnknownEffect),
     (
         ".http",
         "MTLSRenegotiation",
         "RenegotiateNever RenegotiateOnceAsClient RenegotiateFreelyAsClient",
-        Other::Undocumented,
+        Other::UnknownEffect,
     ),
-    (".anthropic", "apiType", "anthropic foundry", Other::Undocumented),
-    (".openai", "apiType", "open_ai azure", Other::Undocumented),
-    (".oauth2clientcredentials", "authStyle", "0 1 2", Other::Undocumented),
-    (".mqtt", "qos", "0 1 2", Other::Undocumented),
-    (".pulsar", "compressionType", "none lz4 zlib zstd", Other::Undocumented),
-    (".pulsar", "compressionLevel", "default faster better", Other::Undocumented),
-    (".pulsar", "processMode", "sync async", Other::Undocumented),
-    (".rocketmq", "accessProto", "tcp tcp-cgo http", Other::Undocumented),
-    (".rocketmq", "producerQueueSelector", "hash random manual roundRobin dapr", Other::Undocumented),
+    (".anthropic", "apiType", "anthropic foundry", Other::UnknownEffect),
+    (".openai", "apiType", "open_ai azure", Other::UnknownEffect),
+    (".oauth2clientcredentials", "authStyle", "0 1 2", Other::UnknownEffect),
+    (".mqtt", "qos", "0 1 2", Other::UnknownEffect),
+    (".pulsar", "compressionType", "none lz4 zlib zstd", Other::UnknownEffect),
+    (".pulsar", "compressionLevel", "default faster better", Other::UnknownEffect),
+    (".pulsar", "processMode", "sync async", Other::UnknownEffect),
+    (".rocketmq", "accessProto", "tcp tcp-cgo http", Other::UnknownEffect),
+    (".rocketmq", "producerQueueSelector", "hash random manual roundRobin dapr", Other::UnknownEffect),
     (
         ".rocketmq",
         "fromWhere",
         "ConsumeFromLastOffset ConsumeFromFirstOffset ConsumeFromTimestamp",
-        Other::Undocumented,
+        Other::UnknownEffect,
     ),
 ];
 
@@ -135,8 +135,8 @@ pub fn severity_of_failure(component: &Object) -> Severity {
 fn empty<'v>(component: &Object, entry: &'v Value) -> Option<Draft<'v>> {
     let (name, at) = (text(&entry["name"]), entry.get("value").unwrap_or(entry));
     let is_bare = entry.as_object()?.keys().all(|field| field == "name" || field == "value");
-    // Only an empty address in a cluster counts as a failure. Some clients then try localhost, which can work when
-    // self-hosted, and other keys may have a default.
+    // An empty value counts as a failure only for an address other than `connectionString`, and only in a cluster. Some
+    // clients then try localhost, which can work when self-hosted, and other keys may have a default.
     let is_fatal = is_address(name) && name != "connectionString" && component.usage() != Usage::SelfHosted;
     let severity = if is_fatal { severity_of_failure(component) } else { Severity::Info };
     let draft = MISSING_KEY.at(at, format!("{name} is empty")).severity(severity).fix("give the key a value");
@@ -148,7 +148,7 @@ fn choice<'v>(component: &Object, name: &str, at: &'v Value) -> Option<Draft<'v>
     let is_it = |part: &str, key: &str| key.eq_ignore_ascii_case(name) && type_of(component).contains(part);
     let (_, _, allowed, other) = CHOICES.iter().find(|(part, key, ..)| is_it(part, key))?;
     let (value, words) = (scalar(at), allowed.split(' '));
-    let ignores_case = matches!(other, Other::RefusedInAnyCase | Other::Undocumented);
+    let ignores_case = matches!(other, Other::RefusedInAnyCase | Other::UnknownEffect);
     let is_default = matches!(other, Other::Means(default) if default.eq_ignore_ascii_case(&value));
     if is_default || words.clone().any(|word| word == value || ignores_case && word.eq_ignore_ascii_case(&value)) {
         return None;
@@ -161,7 +161,7 @@ fn choice<'v>(component: &Object, name: &str, at: &'v Value) -> Option<Draft<'v>
             draft.severity(severity_of_failure(component)).effect(failure(component))
         }
         Other::Means(default) => draft.severity(Severity::Info).effect(format!("it silently means {default}")),
-        Other::Undocumented => draft.severity(Severity::Info).effect("the component may refuse or ignore it"),
+        Other::UnknownEffect => draft.severity(Severity::Info).effect("the component may refuse or ignore it"),
     })
 }
 

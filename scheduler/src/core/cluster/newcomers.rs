@@ -7,7 +7,8 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-/// How long a newcomer is refused. In that time, a sidecar also gets the list that says who places actors.
+/// How long a newcomer is refused. That is long enough for it to learn from `WatchHosts` whether the scheduler places
+/// actors.
 const REFUSED_FOR: Duration = Duration::from_secs(3);
 /// How long the first attempt of a newcomer is remembered. Sidecars try again at least every 20 s.
 const REMEMBERED: Duration = Duration::from_mins(1);

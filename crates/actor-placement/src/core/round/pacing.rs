@@ -31,8 +31,8 @@ impl Pacing {
         !self.window.is_zero()
     }
 
-    /// Opens a window that ends at `until`, so that only a round that skips the window starts earlier. Has no effect
-    /// with `--disseminate-coalesce-window`.
+    /// Delays the first round until `until`, unless it skips the window. With `--disseminate-coalesce-window`, `until` is
+    /// ignored.
     pub fn gather(&mut self, until: Option<Moment>) {
         self.window_end = until.filter(|_| !self.has_window());
     }
