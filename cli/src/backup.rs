@@ -122,7 +122,8 @@ pub struct Options {
     pub replace_ca: bool,
     pub replace_jobs: bool,
     pub dry_run: bool,
-    /// Whether to print the names of the jobs that the scheduler has already.
+    /// Whether to print the names of the jobs that the scheduler has already. This applies only to an export, or to a
+    /// restore into upstream's scheduler.
     pub names_existing: bool,
 }
 
@@ -256,7 +257,7 @@ impl<'a> Verified<'a> {
     pub async fn aftermath(&self, cluster: &Cluster) -> Vec<Block> {
         let cluster = &cluster.within(STALL);
         let (mut identity, pods) = tokio::join!(control_plane::identity(cluster), cluster.app_pods(None));
-        // Sentry publishes a restored CA only after some seconds.
+        // Sentry publishes a restored CA only after some seconds, so its roots are taken from the backup.
         let restored = self.ca.as_ref().and_then(|ca| in_secret(&typed(ca)?, "ca.crt"));
         identity.anchors = restored.unwrap_or(identity.anchors);
         let mut blocks = aftermath::pods(&pods, &identity);

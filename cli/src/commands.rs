@@ -131,7 +131,8 @@ pub async fn run(Args { command, connection: mut flags }: Args, plugin: String) 
                 flags.dapr_namespace = Some(backup.origin()?);
             }
             let options = backup::Options { replace_ca, replace_jobs, dry_run, names_existing: from_volumes };
-            // Reading the volumes installs signal handlers, so a signal would no longer end the process by default.
+            // Reading the volumes installs signal handlers, after which a signal does not end the process by itself. So
+            // the restore has to watch for signals too.
             Box::pin(unless_interrupted(restore(&flags, &backup, options))).await.map(|()| 0)
         }
         Command::Upgrade { step } => Box::pin(upgrade(&flags, step)).await.map(|()| 0),

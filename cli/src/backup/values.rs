@@ -21,6 +21,7 @@ use crate::core::saved_values::{self, LEFT_OUT};
 /// The annotation in which Helm names the release of an object.
 pub const RELEASE: &str = "meta.helm.sh/release-name";
 
+/// The Helm values that the user gave, from the Secret of the control plane's deployed Helm release.
 async fn given(cluster: &Cluster) -> Result<Value> {
     let sentry =
         cluster.own_objects::<Deployment>().get(Role::Sentry.workload()).await.context("sentry's Deployment")?;

@@ -25,7 +25,7 @@ use crate::core::facts::seen::optional;
 use crate::core::left_stores::{BACKUPS, Template, VOLUME, position};
 use crate::core::output::words::{printable, some};
 
-/// Time for a reader to pull its image and to start.
+/// The time in which a reader, the pod that mounts and reads one volume, must pull its image and start.
 const START: Duration = Duration::from_mins(3);
 const START_CHECK: Duration = Duration::from_millis(500);
 
@@ -51,7 +51,7 @@ impl<'a> Readers<'a> {
         Api::namespaced(self.cluster.client.clone(), self.cluster.dapr_namespace())
     }
 
-    /// Writes the jobs of the newest store to the new folder `folder`.
+    /// Writes the jobs of the readable store with the highest Raft term and index to the new folder `folder`.
     pub async fn save(&self, folder: &Path) -> Result<()> {
         let (draft, (template, replicas)) = (draft(folder)?, self.find().await?);
         eprintln!("reading the stores of {}", replicas.join(", "));

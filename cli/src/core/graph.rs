@@ -1,6 +1,7 @@
 //! The data for the map of a namespace in the web UI. It shows what the resources declare: which app may use which
 //! Component, and subscribes to which topic. It adds what the sidecars have counted: the traffic on these links, the
-//! calls between apps, and the peers that no resource of the namespace declares, such as actor types.
+//! calls between apps, and the peers that no resource of the namespace declares, such as actor types. A *peer* is the
+//! other end of an app's requests.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -176,7 +177,7 @@ impl<'a> Graph<'a> {
 
     fn add(&mut self, history: &History, at: usize, peer: &Peer, line: Line) {
         let new = Node::undeclared(history, &self.apps[at].namespace, peer);
-        // A bulk subscription does not record its pub/sub.
+        // A bulk subscription does not record its pub/sub, so an empty `detail` matches any node of that name.
         let is_it = |node: &Node| node.name == new.name && (node.detail == new.detail || new.detail.is_empty());
         let index = self.peers.iter().position(is_it).unwrap_or(self.peers.len());
         if index == self.peers.len() && index < PEERS << usize::from(line.has_errors) {

@@ -16,7 +16,8 @@ use super::health::{AppHealth, Apps, Evidence, Health};
 use super::traffic::{Flow, Interval, Peer, Reading, Scrape, Traffic};
 use super::trend::{Point, REMEMBERED, Trend};
 
-/// Max number of trends. Trends with errors may exceed it, up to twice this number.
+/// Max number of trends. A trend is the traffic between an app and one peer over time. Trends with errors may exceed
+/// the limit, up to twice this number.
 const TRENDS: usize = 3_000;
 /// How long a sidecar's scrapes are kept. The health check needs a minute of failures to call them a fault.
 const WATCHED: SignedDuration = SignedDuration::from_mins(1);
@@ -53,8 +54,8 @@ pub struct Trends {
     pub unread: Option<Unseen>,
 }
 
-/// Whether to keep showing the former report, because the new one has more unanswered checks, and these hide problems
-/// or the whole control plane.
+/// Whether to keep showing the former report, because the new one has more unanswered checks, and either has fewer
+/// failures and warnings or could not see the control plane at all.
 pub fn is_blinder(new: &Report, former: &Report) -> bool {
     let found = |report: &Report| report.count(Status::Failed) + report.count(Status::Warning);
     new.count(Status::Unknown) > former.count(Status::Unknown) && (new.is_blind() || found(new) < found(former))
@@ -103,7 +104,7 @@ impl Trends {
     }
 
     /// The counts of a sidecar over the longest interval, ending at the latest scrape, in which all requests to some
-    /// peer have failed. `None` if there is no such interval.
+    /// peer have failed, with at least `FAILURES` errors. `None` if there is no such interval.
     fn failing(&self, pod: &str) -> Option<Reading> {
         let ((time, latest), earlier) = self.samples.get(pod)?.split_last()?;
         earlier.iter().find_map(|(then, first)| {
@@ -137,7 +138,7 @@ impl History {
             let Some(former) = former else { break };
             let Some(was) = former.apps.get(&app.namespace, &app.app_id) else { continue };
             let seen = former.unconfirmed.get(&app.path()).copied().unwrap_or(former.traffic.time);
-            // Sidecars that answer may show that the fault is over, whatever else could not be read.
+            // A former fault is carried over only if a sidecar was not read, because answers may show that it is over.
             let is_silent = app.not_known.iter().any(|gap| gap.starts_with("the sidecar's"));
             let is_late = app.not_known.iter().any(|gap| gap.ends_with(&Late.to_string()));
             let knows_less =

@@ -30,7 +30,7 @@ const MAX_LEASE: Duration = Duration::from_secs(30);
 const LINK: &str = "docs/placement.md#the-lease";
 
 /// Warns of the stranded sidecars in the operator's metrics. `None` if the operator does not look for stranded
-/// sidecars.
+/// sidecars, or if its metrics cannot be read.
 pub fn stranded(operator: &Service) -> Option<Verdict> {
     let watching: Vec<_> = operator.metrics().filter(|(_, metrics)| metrics.declares(STRANDED)).collect();
     let paths = watching.iter().flat_map(|(_, metrics)| {
@@ -56,6 +56,7 @@ fn flag(service: &Service, name: &str) -> String {
     if service.role == Role::Placement { format!("--{name}") } else { format!("--placement-{name}") }
 }
 
+/// Whether the lease is explicitly set to `false`. That does not hold for a service that merely lacks the flag.
 fn is_turned_off(service: &Service) -> bool {
     service.flag(&flag(service, "actor-lease")) == Some("false")
 }
@@ -97,9 +98,10 @@ fn shared_node_note(service: &Service) -> Option<String> {
     Some(format!("all actors stop while {node} is down, which has {} of {} replicas", replicas_on(node), nodes.len()))
 }
 
-/// Warns of sidecars whose lease is so long that they may still run actors when placement moves them. It also looks at
-/// a control plane without leases, because an upgrade turns them on. `planned` is the injector's limit in manifests that
-/// are about to be applied, which is zero without leases. `None` if there are no such sidecars.
+/// Warns of sidecars whose lease is so long that they may still run actors when placement moves them. The limit is
+/// `planned`, the injector's limit in manifests that are about to be applied, or else the installed one. Without either
+/// it is `MAX_LEASE`, because an upgrade turns leases on. `None` if no sidecar exceeds the limit, or if the limit is
+/// zero, which means that leases are explicitly turned off.
 pub fn long_leases(facts: &Facts, planned: Option<&str>) -> Option<Verdict> {
     let installed = facts.placer().and_then(|service| {
         if is_turned_off(service) { Some("0s") } else { service.flag(&flag(service, "max-lease-duration")) }

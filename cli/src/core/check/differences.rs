@@ -166,9 +166,9 @@ fn is_for_linux(spec: &PodSpec) -> bool {
     spec.node_selector.as_ref().and_then(|labels| labels.get("kubernetes.io/os")).is_some_and(|os| os == "linux")
 }
 
-/// Warns of pods that may run on Windows, use `SSL_CERT_DIR`, and have a toleration without a key. Their sidecars will
-/// get an explicit `command`, which skips the entry point of upstream's Windows image, and that entry point installs
-/// the certificates. Upstream's other images have no entry point.
+/// Warns of pods that may run on Windows, use `SSL_CERT_DIR`, and tolerate every `NoSchedule` taint by a toleration
+/// without a key. Their sidecars will get an explicit `command`, which skips the entry point of upstream's Windows
+/// image, and that entry point installs the certificates. Upstream's other images have no entry point.
 fn entry_point(apps: &[&k8s::Pod]) -> Option<Verdict> {
     let pods = named(apps, |_, spec| {
         let tolerates_all = |it: &k8s::Toleration| {

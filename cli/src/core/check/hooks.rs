@@ -1,6 +1,6 @@
 //! The checks for an upgrade that did not finish. The chart runs one hook before an upgrade, which stops Kubernetes
-//! from replacing pods and diverts placement's Service, and a second hook afterwards, which undoes that. These checks
-//! find what is left if the second hook never completes.
+//! from replacing pods and diverts placement's headless Service by adding an EndpointSlice to it, and a second hook
+//! afterwards, which undoes that. These checks find what is left if the second hook never completes.
 
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 

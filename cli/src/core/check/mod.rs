@@ -131,7 +131,7 @@ impl Report {
             self.checks.retain(|check| check.id != "lease-duration");
             self.add("lease-duration", actors::long_leases(facts, Some(&limit)));
         }
-        // Sidecars may still run with the CA that an uninstalled release has left.
+        // A CA that an uninstalled release has left counts as an installation, because sidecars may still use it.
         let is_change = !facts.lacks_control_plane() || facts.issuer_chain.is_ok();
         for (id, verdict) in manifests.filter(|_| is_change).iter().flat_map(|it| it.changes(facts)) {
             self.add(id, verdict);
@@ -231,8 +231,8 @@ impl Report {
         Cell::toned(parts.join(", "), tones.first().copied().unwrap_or_default())
     }
 
-    /// The rows to display. Checks that were skipped for the same reason, a timeout or missing RBAC permissions, are
-    /// merged into one row.
+    /// The rows to display. Checks that timed out are merged into one row. So are those that lack the same RBAC
+    /// permission, but only if even the operator could not be checked.
     fn folded(&self) -> Vec<Row> {
         let is_denied = |it: &Verdict| self.is_blind() && it.message.starts_with("not checked: you may not");
         let is_late = |it: &Verdict| it.is_late() && it.message.starts_with("not checked");
@@ -269,7 +269,8 @@ impl Report {
         out + "\n" + &colours.paint(&summary.text, summary.tone) + "\n"
     }
 
-    /// The report for the web overview, with the checks that need attention before those that passed.
+    /// The report for the web overview, with the checks that need attention before those that passed. The rows about a
+    /// single app or failure are left out.
     pub fn view(&self) -> Vec<Block> {
         let rows = self.folded().into_iter().filter(Row::is_general);
         let (mut good, others): (Vec<_>, Vec<_>) = rows.partition(|row| row.verdict.status == Status::Ok);

@@ -18,7 +18,7 @@ pub enum Status {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Verdict {
     pub status: Status,
-    /// Whether the message has a note. The status is ok all the same, so that it passes `--strict`.
+    /// Whether the message has a note and the status is ok. Such a result passes `--strict`.
     #[serde(rename = "isNote", skip_serializing_if = "std::ops::Not::not")]
     pub is_note: bool,
     pub message: String,

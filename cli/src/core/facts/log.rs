@@ -109,7 +109,7 @@ impl Line {
         self.plain_words().take(10).collect()
     }
 
-    /// Whether the line reports an error, rather than a mere warning, without being a debug line.
+    /// Whether the line has the level `error`, or has a word of `FAILURE` at any level other than `info` and `debug`.
     pub fn is_error(&self) -> bool {
         !self.is_debug() && (self.level == "error" || self.mentions_failure)
     }

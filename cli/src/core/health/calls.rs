@@ -24,8 +24,9 @@ pub fn causes(app: &Subject<'_>, apps: &[Subject<'_>]) -> Vec<Cause> {
         .collect()
 }
 
-/// The cause if other apps call this app although it has no `dapr.io/app-port`. Only the callers' sidecars count such
-/// calls, so their metrics are searched.
+/// The cause if other apps of its namespace call this app although it has no `dapr.io/app-port`. Only the callers'
+/// sidecars count such calls, so their metrics are searched. It is a fault only if all recent calls of some sidecar
+/// fail.
 fn no_port(app: &Subject<'_>, apps: &[Subject<'_>]) -> Option<Cause> {
     app.lacks_port().then_some(())?;
     let neighbours = apps.iter().filter(|other| other.namespace == app.namespace);
@@ -53,7 +54,7 @@ fn closed_api(app: &Subject<'_>) -> Option<Cause> {
 
 /// The cause if the app fails the sidecar's app health check. daprd logs no failure for a check that has never
 /// succeeded. So it also counts as failing if the probes have started without a success, or if a ready sidecar still
-/// waits for its app.
+/// waits for its app. It is only a note during the first minute.
 pub fn failing_health_check(app: &Subject<'_>, sidecar: Running<'_>) -> Option<Cause> {
     let daprd = Some(sidecar.daprd).filter(|daprd| daprd.has_switch("--enable-app-health-check"))?;
     let line = sidecar.standing(&["App entered un-healthy", "App health probes starting"], &["App entered healthy"]);
@@ -89,8 +90,9 @@ pub fn wrong_protocol(sidecar: Running<'_>) -> Option<Cause> {
 }
 
 /// The cause if the Service `<app ID>-dapr`, through which other sidecars find the app, is missing or selects none of
-/// its pods. Apps without an app port are skipped, because they cannot be called. A missing Service may be only a note,
-/// because even an app with a port may have no callers.
+/// its pods. The app must have a pod with an app port that has been ready for a minute. A missing Service is a fault
+/// only if the operator has reported a problem with it in an Event, or is down and would have to create it. Otherwise
+/// it is a note, because even an app with a port may have no callers.
 fn service(app: &Subject<'_>) -> Option<Cause> {
     let called = |sidecar: &Running<'_>| sidecar.daprd.app_port().is_some() && app.has_lasted(sidecar.pod.since, GRACE);
     let pods: Vec<&Pod> = app.serving().filter(called).map(|sidecar| sidecar.pod).collect();

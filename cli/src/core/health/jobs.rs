@@ -59,7 +59,8 @@ fn refused(app: &Subject<'_>, sidecar: Running<'_>) -> Option<Cause> {
     Some(Cause::note("JobsFail", line.quote(), "the app's log tells why").since(line.time))
 }
 
-/// The fault if no scheduler is ready, and the app has had jobs, reminders or workflows. Its jobs cannot be read then.
+/// The fault if no scheduler is ready, and the app has had jobs, reminders or workflows. Whether it has had any is
+/// taken from the sidecars' counters, because the jobs cannot be read without a scheduler.
 fn unscheduled(app: &Subject<'_>) -> Option<Cause> {
     let mut peers = app.serving().filter_map(Running::reading).flat_map(|reading| reading.total.keys());
     let is_needed =
@@ -127,14 +128,15 @@ fn given_up(app: &Subject<'_>) -> Option<Cause> {
     Some(Cause::fault("JobsGivenUp", message, fix).since(since).only_if(keeps_failing(lost)))
 }
 
-/// The cause if jobs or reminders have been due for over a minute. It is a fault only if the app's sidecars cannot get
-/// them: a job also stays due while the app works on it, and jobs outlive the apps that scheduled them.
+/// The cause if jobs or reminders have been due for over a minute. It is a fault only if the app has ready pods that
+/// could run them, and none of these is connected to the scheduler. Otherwise it is a note: a job also stays due while
+/// the app works on it, and jobs outlive the apps that scheduled them.
 fn late(app: &Subject<'_>) -> Option<Cause> {
     let are_all_known = app.running().all(|sidecar| sidecar.reported().is_some());
     let is_hosted = |name: &str| app.running().flat_map(Running::actor_types).any(|hosted| hosted == name);
     let has_no_host = |job: &Job| are_all_known && job.actor_type().is_some_and(|name| !is_hosted(name));
     let is_cut_off = app.serving().all(|one| {
-        // A sidecar keeps reporting the addresses to which it was last connected.
+        // A sidecar keeps reporting the addresses to which it was last connected, so its log is searched too.
         let attempts = one.failures().filter(|line| line.has("Failed to connect to scheduler host"));
         one.reported().is_some_and(|it| it.scheduler.connected_addresses.is_empty())
             || Streak::of(attempts, app.evidence.now, PAUSE).repeats_for(GRACE)

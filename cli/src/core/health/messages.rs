@@ -50,8 +50,9 @@ fn missing_components(app: &Subject<'_>, sidecar: Running<'_>) -> Vec<Cause> {
     ignored.chain(unserved).collect()
 }
 
-/// The cause if a Subscription names the app in its scopes, but the app has no port on which to receive the messages.
-/// Subscriptions without scopes are ignored, because they also apply to apps for which they are not meant.
+/// The cause if a Subscription names the app in its scopes, but the app has no port on which to receive the messages,
+/// and `analyze` reports that too. Topics that the app reads by a streaming subscription need no port. Subscriptions
+/// without scopes are ignored, because they also apply to apps for which they are not meant.
 fn no_port(app: &Subject<'_>, sidecar: Running<'_>) -> Option<Cause> {
     let is_reported =
         sidecar.daprd.app_port().is_none() && app.findings().any(|found| found.rule == &rule::NO_APP_PORT);

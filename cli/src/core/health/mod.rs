@@ -114,7 +114,7 @@ impl Failure {
         let mut groups = BTreeMap::<_, Vec<_>>::new();
         for app in apps {
             for cause in app.causes.iter().filter(|cause| cause.failing.is_some()) {
-                // Each app has its own sidecar, so the faults of its API may have different causes.
+                // Each app has its own sidecar, so the faults of the sidecar's API are not grouped across apps.
                 let own = (cause.is_fault && cause.reason == "RequestsFail").then_some(&app.app_id);
                 groups.entry((&app.namespace, &cause.failing, own)).or_default().push((app.app_id.clone(), cause));
             }
@@ -151,7 +151,7 @@ impl Apps {
         let subjects = Subject::all(survey, evidence);
         let hosts = actors::Hosts::of(&subjects);
         let mut apps: Vec<_> = subjects.iter().map(|app| judge(app, &subjects, &hosts)).collect();
-        // Only the caller's sidecar counts a call that is proxied to a gRPC app.
+        // Only the caller's sidecar counts a call that is proxied to a gRPC app, so the callers' counters are used too.
         let flows = apps.iter().flat_map(|app| app.flows.iter().flatten().map(move |(peer, _)| (app, peer)));
         let calls = flows.filter(|(_, peer)| peer.kind == Kind::Call);
         let called: BTreeSet<_> = calls.map(|(app, peer)| format!("{}/{}", app.namespace, peer.name)).collect();

@@ -28,7 +28,7 @@ pub struct Target<'s, 'a> {
 
 impl<'s, 'a> Target<'s, 'a> {
     /// The Component that the failing requests use: the one that they name, or else the only one that they can mean.
-    /// For actors and workflows that is the actor state store, but only if its backend is down.
+    /// For actors and workflows that is the actor state store, but only if the Services behind it are down.
     pub fn component(&self) -> Option<&'a Resource> {
         let (peer, mut all) = (self.symptom.peer, self.app.components());
         let is_dead = |one: &&Resource| self.app.evidence.surroundings.outage(one).is_some();
@@ -242,7 +242,7 @@ impl<'s, 'a> Target<'s, 'a> {
     }
 }
 
-/// The obstacle if an app has no actor state store, or if the store's backend is down.
+/// The obstacle if an app has no actor state store, or if the Services behind that store are down.
 fn store_of(app: &Subject<'_>) -> Option<Obstacle> {
     if app.lacks_actor_store() {
         return Some((format!("{} gets no actor state store", app.id), rule::NO_ACTOR_STORE.fix.into()));

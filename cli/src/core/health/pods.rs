@@ -135,7 +135,8 @@ fn of_pod<'a>(app: &Subject<'a>, pod: &'a Pod) -> Option<Cause> {
 
 /// The cause if a container of the app has restarted within the last five minutes. This catches a crash loop even while
 /// the container is ready between its exits. It is a fault only after three or more restarts, if the previous run
-/// failed within five minutes, and until the current run has lasted 30 s longer than that one.
+/// lasted less than five minutes, and until the current run has lasted 30 s longer than that one. The previous run must
+/// also have exited with an error, or the pod must have failed a liveness probe.
 fn restarts(app: &Subject<'_>, pod: &Pod) -> Option<Cause> {
     let Restarted { container, restarts, exit, started } =
         pod.restarted.as_ref().filter(|it| !app.has_lasted(Some(it.started), RECENT))?;

@@ -166,9 +166,10 @@ fn advice(&Target { app, sidecar, symptom, .. }: &Target<'_, '_>, streak: &Strea
     fix.into()
 }
 
-/// The cause for a failing Component that shows only in the log, or in a backend that is down. The counters miss it if
+/// The cause for a failing Component that shows only in the log, or in its Services being down. The counters miss it if
 /// a subscriber loses its broker, if requests hang, or if the sidecar has no metrics. It is a fault only if the app
-/// waits for the Component's messages or events, because the app may otherwise have no use for it.
+/// waits for the Component's messages or events, because the app may otherwise have no use for it. The log must also
+/// show errors: for a minute, or while the Services behind the Component are down.
 fn logged(app: &Subject<'_>, sidecar: Running<'_>, component: &Resource) -> Option<Cause> {
     let name = &component.name;
     let is_of_delivery = |line: &Line| line.has_any(&DELIVERIES) || line.has("Error processing ");

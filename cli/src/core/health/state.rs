@@ -65,9 +65,9 @@ impl State {
 pub fn is_about(target: &Target<'_, '_>, line: &Line) -> bool {
     let Peer { kind, name, topic } = target.symptom.peer;
     match kind {
-        // A retry is logged without its error, and also after an expected failure.
+        // The line about a retry is ignored, because it lacks the error, and also follows an expected failure.
         _ if line.has("Error processing operation") => false,
-        // daprd logs each failed delivery itself. A Component's own line may quote the message's key.
+        // A Component's own lines are ignored: they may quote the message's key, and daprd logs each failed delivery.
         Kind::Consume => {
             // Only the lines about dropped messages and bulk deliveries lack the topic.
             let may_lack_topic =
@@ -112,7 +112,7 @@ fn meaning(target @ Target { sidecar, symptom, .. }: &Target<'_, '_>, streak: &S
     let are_retries = (1..FAILURES.into()).contains(&ids.collect::<BTreeSet<_>>().len());
     let is_http_binding = target.component().is_some_and(|one| one.has_type("bindings.http"));
     match () {
-        // A refusal without an error is intended: the app dropped the message, or no route matched it.
+        // A failed delivery that is not counted as an error is intended: the app dropped it, or no route matched it.
         () if symptom.peer.kind == Kind::Consume && symptom.counts.errors == 0.0 => State::Normal,
         () if are_retries && !holds_up_messages(target) => State::Normal,
         () if streak.status() == Some("404") && is_for_all_apps(target) => {
