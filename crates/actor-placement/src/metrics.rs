@@ -92,7 +92,7 @@ pub struct Metrics {
     pub long_drains: LongDrains,
     pub rounds: Counter,
     pub phases: Family<OfPhase, Histogram>,
-    /// Phases of rounds that took longer than `STALL_SECONDS`.
+    /// Phases of sending a table that took longer than `STALL_SECONDS`.
     pub stalls: Family<OfPhase, Counter>,
     pub ended: Family<OfReason, Counter>,
     pub timeouts: Family<OfSidecarVersion, Counter>,
@@ -115,6 +115,7 @@ pub struct Metrics {
     pub with_withdrawn_lease: Gauge,
     /// Times that this process was suspended for over a second.
     pub pauses: Counter,
+    /// Times that this replica gained or lost leadership. A change between two other replicas does not count.
     pub leader_changes: Counter,
     pub replication_lag: Gauge<u64, AtomicU64>,
     pub lag_seconds: Gauge<u64, AtomicU64>,

@@ -214,6 +214,7 @@ impl Admission {
     }
 
     /// Whether to refuse a connection before the TLS handshake, judging by its address alone. Counts the refusal.
+    /// Always false on a server whose clients have certificates.
     pub(crate) fn refuses(&self, address: IpAddr) -> bool {
         let is_refused = self.anonymous.as_ref().is_some_and(|anonymous| anonymous.refuses(address));
         if is_refused {

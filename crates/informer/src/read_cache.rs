@@ -58,8 +58,8 @@ impl<T: Clone + Send + 'static> ReadCache<T> {
         Self { cached, healths, _informers: informers }
     }
 
-    /// Returns the last answer if no object has changed since, and otherwise the result of `read`. Errors are not
-    /// cached.
+    /// Returns the last answer if all watches are open and no object has changed since, and otherwise the result of
+    /// `read`. Errors are not cached.
     pub async fn get<E>(&self, read: impl Future<Output = Result<T, E>>) -> Result<T, E> {
         let is_watched = self.healths.iter().all(|health| health.borrow().has_open_watch);
         let before = {

@@ -112,8 +112,8 @@ pub const LEADER_LEASE: Duration = Duration::from_millis(1200);
 /// this value as its maximum election timeout.
 pub const VOTER_LEASE: Duration = Duration::from_millis(1800);
 /// Lower bound of the random election timeout, whose upper bound is `VOTER_LEASE`. A follower starts an election when
-/// `VOTER_LEASE` and then this timeout have passed. A candidate retries after the timeout alone. Both also need
-/// Pre-Vote's consent.
+/// `VOTER_LEASE` and then this timeout have passed. A candidate retries after the timeout alone. Both happen only if
+/// Pre-Vote finds that the member could win. With a `CampaignTask`, a follower does not wait for this timeout.
 const MIN_ELECTION_TIMEOUT: Duration = Duration::from_secs(1);
 /// Interval of the leader's heartbeats.
 const HEARTBEAT: Duration = Duration::from_millis(250);

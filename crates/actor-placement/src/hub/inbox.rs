@@ -86,7 +86,7 @@ impl Inbox {
 
 impl HubHandle {
     /// Waits briefly until hosts that have left are removed from the tables, and then makes the hub refuse new streams
-    /// and start no more rounds. Call it before transferring Raft leadership.
+    /// and start no more rounds of table updates. Call it before transferring Raft leadership.
     pub async fn leave(&self) {
         let (done, is_done) = oneshot::channel();
         self.send(Input::Enter(Stage::Committing { _done: done })).await;
@@ -120,6 +120,7 @@ impl HubHandle {
         self.accepts.clone()
     }
 
+    /// The protocols of sidecars that this replica may serve.
     pub fn gate(&self) -> watch::Receiver<Gate> {
         self.gate.clone()
     }

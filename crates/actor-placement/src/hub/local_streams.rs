@@ -107,7 +107,7 @@ impl LocalStreams {
     }
 
     /// Whether the sidecar of this stream stops its actors by itself when the replica becomes unreachable, because it
-    /// has a lease or sends pings.
+    /// has a lease, or uses the scheduler's protocol and so sends pings.
     pub fn notices_silence(&self, stream: StreamId) -> bool {
         let sends_pings = |outbox: &Outbox| outbox.protocol() == Protocol::Rendezvous;
         self.renewals.contains(stream) || self.outboxes.get(&stream).is_some_and(sends_pings)

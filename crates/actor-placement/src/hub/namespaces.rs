@@ -23,8 +23,8 @@ const ENDS_ALONE: bool = cfg!(test) || !cfg!(debug_assertions);
 
 pub(super) struct Namespaces {
     context: Arc<Context>,
-    /// Namespaces delay their first round until this time unless it is urgent, so that sidecars that connect together
-    /// get their first table together.
+    /// Namespaces delay their first round of LOCK, UPDATE and UNLOCK until this time unless it is urgent, so that
+    /// sidecars that connect together get their first table together.
     gathers_until: Option<Moment>,
     all: BTreeMap<Arc<str>, Namespace>,
     /// Estimated total size of the tables of all namespaces, in bytes.
@@ -44,6 +44,7 @@ pub(super) struct Totals {
     pub waiting: usize,
     /// How long the oldest proposed table has been waiting for Raft.
     pub commit: Duration,
+    /// Followers that are connected to this leader. `Namespaces::show_gauges` leaves it at 0.
     pub followers: usize,
 }
 

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use tokio::sync::oneshot;
 
-/// How long a leader goes on with rounds in order to remove the hosts that are gone. A round needs milliseconds, unless
-/// a sidecar or a disk is slow.
+/// How long a leader goes on sending tables in order to remove the hosts that are gone. Each *round* of LOCK, UPDATE
+/// and UNLOCK needs milliseconds, unless a sidecar or a disk is slow.
 pub const COMMIT_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a replica waits for a leader to confirm its report of closed streams. There may be no leader.
 pub const REPORT_TIMEOUT: Duration = Duration::from_secs(1);

@@ -1,13 +1,14 @@
 //! A queue of clients that does not collapse under overload.
 //!
-//! In the order of arrival, the first client would always be the one that is about to give up. So the waiting addresses
-//! are served round-robin, whatever the age of their connections, and the connection of an address is drawn by lot. A
-//! flood then also delays mainly its own address.
+//! If clients were served in the order of arrival, the next one would always be the one that is about to give up. So
+//! the waiting addresses are served round-robin, whatever the age of their connections, and the connection of an
+//! address is drawn by lot. A flood then also delays mainly its own address.
 
 use std::collections::{HashMap, VecDeque};
 use std::net::IpAddr;
 
-/// The waiting clients, by address. Those that have left stay in it, and count, until they are drawn or [swept out](Self::retain).
+/// The waiting clients, by address. Those that have disconnected stay in the queue, and count, until they are drawn or
+/// [swept out](Self::retain).
 pub struct FairQueue<T> {
     /// The keys of `waiting`, in the order in which they are served.
     order: VecDeque<IpAddr>,

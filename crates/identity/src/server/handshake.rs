@@ -27,8 +27,8 @@ use super::turns::Turns;
 /// room for one TLS record (16 KiB) of application data, because the client may send it right after its last handshake
 /// message.
 const HANDSHAKE_BYTES: u64 = 34 << 10;
-/// Max number of steps in each queue of [`Cpu`] that compute before other tasks get to run. With a lower value, a crowd
-/// of honest clients would wait too long.
+/// Number of permits in each queue of [`Cpu`]: this many handshake steps may compute before other tasks get to run.
+/// With a lower value, a crowd of honest clients would wait too long.
 const AT_ONCE: usize = 8;
 
 /// The queues of one listener for the steps of handshakes.
@@ -115,8 +115,8 @@ impl AcceptedConnection {
 /// Does the server's part of a handshake with a client at `address`.
 ///
 /// Most of the CPU time goes into signatures: the server makes one, and verifies those of the client's certificates. So
-/// before each step, the handshake takes a turn of `cpu` and yields to the runtime. Only a few handshakes then run
-/// before other tasks do.
+/// before each step, the handshake waits for a permit (a *turn*) from `cpu` and yields to the runtime. Only a few
+/// handshakes then run before other tasks do.
 async fn accept(
     tcp: Metered,
     tls: Arc<ServerConfig>,

@@ -18,10 +18,11 @@ use super::fair_queue::FairQueue;
 use super::handshake::AcceptedConnection;
 use super::turns::Turns;
 
-/// Connections are held back while this many addresses wait for a turn. Addresses are counted and not connections, so that
-/// a flood from a few of them cannot keep others in the lobby.
+/// Connections are held back while this many addresses wait for a *turn*, a permit to compute a handshake step. Each
+/// `Ticket` counts as one more address. Addresses are counted and not connections, so that a flood from a few of them
+/// cannot keep others in the lobby.
 const CROWD: usize = 64;
-/// Interval at which connections are let in. Two cores need longer for the handshakes of a [`CROWD`].
+/// Interval at which connections are let in. It is shorter than the time that two cores need for [`CROWD`] handshakes.
 const TICK: Duration = Duration::from_millis(4);
 /// Interval at which the connections of clients that have left are closed.
 const SWEEP: Duration = Duration::from_secs(1);
@@ -54,7 +55,7 @@ impl Lobby {
         Ticket(Arc::clone(&self.tickets))
     }
 
-    /// How many more handshakes would make a crowd.
+    /// How many more handshakes may start before `CROWD` is reached.
     fn free(&self) -> usize {
         CROWD.saturating_sub(self.turns.addresses() + Arc::strong_count(&self.tickets) - 1)
     }

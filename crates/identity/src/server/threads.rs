@@ -21,7 +21,7 @@ pub(super) fn handle() -> Option<&'static Handle> {
     THREADS.get().map(Runtime::handle)
 }
 
-/// Lowers the priority of the calling thread. When CPU time is short, it then gets about a tenth of a busy worker's share.
+/// Lowers the priority of the calling thread. When CPU time is short, it gets about a tenth of a busy worker's share.
 fn lower_priority() {
     #[cfg(target_os = "linux")]
     if let Err(error) = rustix::process::nice(10) {

@@ -36,7 +36,8 @@ pub struct BatchDelay {
 }
 
 impl BatchDelay {
-    /// Polling interval. An entry that one poll sees and that is still uncommitted at the next ends the delay.
+    /// Polling interval. An entry that one poll sees and that is still uncommitted at the next ends the delay, unless
+    /// the follower already has it.
     pub const STEP: Duration = Duration::from_millis(5);
 
     /// Starts the delay that follows a batch. The batch was sent at `sent`, and the follower has acknowledged it up to

@@ -15,7 +15,7 @@ pub enum OldCluster {
 }
 
 /// Classifies the old cluster by the answer of each of its voters, this member included. A voter that lost its log must
-/// be passed as [`Answer::Blank`].
+/// be passed as [`Answer::Blank`], and one that answers but stays out of elections as `Answer::Silent`.
 pub fn old_cluster(voters: &[Answer]) -> OldCluster {
     let count = |answer| voters.iter().filter(|voter| **voter == answer).count();
     let with_logs = voters.len() - count(Answer::Blank);

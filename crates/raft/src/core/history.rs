@@ -45,7 +45,7 @@ impl History {
     /// Whether another log lacks an entry that this one knows to be committed. The evidence is that log's history, if
     /// its member has sent one, and some `ids` of its entries.
     pub fn is_contradicted(&self, theirs: Option<&Self>, mut ids: impl Iterator<Item = LogId>) -> bool {
-        // A torn log can end before its commit index, and cannot compare the entries that it has lost.
+        // A log whose last write was dropped can end before its commit index. The lost entries cannot be compared.
         let known = self.committed.zip(self.last()).map(|(committed, last)| committed.index.min(last.index));
         theirs.is_some_and(|theirs| theirs.lacks_committed_of(self))
             || ids.any(|id| Some(id.index) <= known && self.lacks(id))

@@ -1,4 +1,5 @@
-//! Speeds up failover by starting an election as soon as the voters' lease for the lost leader has expired.
+//! Speeds up failover by starting an election as soon as the voters' *lease* has expired. That is the time after a
+//! leader's last message in which they vote for no other member.
 //!
 //! openraft waits 2.8 to 3.6 s after the leader's last message, because it adds a random election timeout to the lease.
 //! This task skips the timeout. The members become candidates one after another instead, in the order of their node
@@ -46,7 +47,7 @@ impl CampaignTask {
     }
 
     async fn replace_lost_leaders(&self) -> Result<(), BoxError> {
-        // Metrics may be stale, so remember the lost leader's vote and start only one election for it.
+        // Metrics may be stale, so remember the lost leader's term and id, and start only one election to replace it.
         let mut stood = None;
         loop {
             let metrics = self.node.metrics();

@@ -27,10 +27,11 @@ use crate::{HEARTBEAT, LEADER_LEASE};
 
 /// Interval of checks whether the leader lease has expired.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
-/// Minimum interval between two reads of openraft's metrics with a durable state, unless the vote changes or no leader
-/// is known. Without it the task would wake for each log entry.
+/// Minimum interval between two reads of openraft's metrics, if the service's state is on disk. It does not apply when
+/// the vote changes, or while no leader is known. Without it the task would wake for each log entry.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(50);
-/// After this long without activity of openraft's core, the node assumes that its disk hangs, and fails.
+/// Once openraft's core has been inactive for `STATE_EXPIRES` and then this long, the node assumes that its disk hangs,
+/// and fails.
 const MAX_SILENCE: Duration = Duration::from_secs(30);
 /// At most this much of the time between two checks counts toward `MAX_SILENCE`, so that a process that was suspended
 /// does not fail when it resumes.
@@ -56,8 +57,8 @@ pub enum Unhealthy {
     },
 }
 
-/// Derives [`Leadership`] from Raft's state. Nothing else writes it. For a durable state, the task also
-/// begins checkpoints and purges the log.
+/// Derives [`Leadership`] from Raft's state. Nothing else writes it. If the service's state is on disk, the task also
+/// begins its snapshots (*checkpoints*) and purges the log.
 pub struct LeadershipTask {
     raft: Raft,
     liveness: Liveness,

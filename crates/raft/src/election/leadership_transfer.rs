@@ -33,9 +33,9 @@ impl Node {
         self.transfer(|_| true).await;
     }
 
-    /// Transfers leadership to a voter that has an undamaged store and whose name satisfies `wanted`, and continues as
-    /// a follower. Returns whether the transfer succeeded. Nothing changes if there is no such voter, or if this node
-    /// does not lead.
+    /// Transfers leadership to a voter whose name satisfies `wanted`, and continues as a follower. That voter must have
+    /// answered recently, have an undamaged store, and not be stopping. Returns whether the transfer succeeded. Nothing
+    /// changes if there is no such voter, or if this node does not lead.
     pub async fn step_aside(&self, wanted: impl Fn(&str) -> bool) -> bool {
         let (peers, liveness) = (self.peers(), self.liveness());
         let followers = liveness.followers(liveness.now().saturating_sub(LEADER_LEASE));
@@ -56,7 +56,7 @@ impl Node {
     /// Waits briefly for a `wanted` voter to catch up, and asks it to start an election. Returns whether another member
     /// leads afterwards. The caller must have closed the write gate.
     async fn transfer(&self, wanted: impl Fn(NodeId) -> bool) -> bool {
-        // Ask openraft's core for the log position, because its metrics may be stale.
+        // Ask openraft's main loop for the log position, because its metrics may be stale.
         let read = tokio::time::timeout(CALL_TIMEOUT, self.raft().get_read_log_id(ReadPolicy::ReadIndex)).await;
         let Ok(Ok((last, _applied))) = read else { return false };
         let last = Some(*last.log_id());

@@ -1,5 +1,6 @@
 //! Tracks when this node last heard from its leader, from its followers, and from openraft's *core*, which is its main
-//! loop. The leader's lease and the voters' lease are computed from these times.
+//! loop. The leader's lease is computed from these times, and so is a voter's lease, during which it votes for no other
+//! member.
 //!
 //! openraft publishes its metrics from the loop that also waits for the log store. While a disk hangs, the last metrics
 //! remain and show no problem. So every sign of life here has a timestamp, and expires.
@@ -43,8 +44,8 @@ struct Signs {
     acknowledgements: Acknowledgements,
     members: Arc<StoredMembership>,
     claim: Option<Claim>,
-    /// The highest last log id among the voters. It is set only if this node's log is torn and all voters have
-    /// reported.
+    /// The highest last log id among the voters. It is set only if this node has dropped an incomplete write from its
+    /// log, all voters have answered, and one of them has a longer log.
     longest_log: Option<LogId>,
     /// A committed entry that another voter has and this node lacked, and when that voter last reported it.
     missed: Option<(LogId, Moment)>,
@@ -181,7 +182,7 @@ impl Liveness {
         self.signs.lock().acknowledgements.matched(term, by)
     }
 
-    /// Updates the membership in which [`Liveness::is_spare`] counts quorums.
+    /// Updates the membership in which [`Liveness::is_spare`] and `has_quorum` count quorums.
     pub fn set_members(&self, members: Arc<StoredMembership>) {
         self.signs.lock().members = members;
     }

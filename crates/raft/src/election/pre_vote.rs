@@ -2,7 +2,7 @@
 //!
 //! A candidate begins a new term, and the current leader steps down when it sees that term. So a member that was
 //! suspended or partitioned would depose a healthy leader when it returns. The Raft thesis prevents this with Pre-Vote.
-//! openraft's own Pre-Vote neither compares histories nor waits for slow disks, so this task polls the voters with
+//! openraft's own Pre-Vote neither detects diverged logs nor waits for slow disks, so this task polls the voters with
 //! status probes instead.
 //!
 //! A new term also voids the votes that slow disks are still storing. So a member that is storing one does not count
@@ -100,6 +100,7 @@ impl PreVoteTask {
 
 impl Node {
     /// Whether a majority of the voters, this node included, follows no leader and would vote for this node now.
+    /// Another voter does not count while it writes a vote to its disk.
     pub(crate) async fn could_win(&self) -> bool {
         if self.liveness().follows_leader() {
             return false;
@@ -123,8 +124,8 @@ impl Node {
         }
     }
 
-    /// Whether this node may become a candidate. It may not while it stops or stores a vote, while its log is torn, or
-    /// while its store is barred or hangs.
+    /// Whether this node may become a candidate. It may not while it stops or stores a vote, while its log may lack a
+    /// write that it dropped, while its disk hangs, or once a permanent fault bars its store from Raft.
     ///
     /// Nor may it while another voter has a committed entry that it lacks. Normally it could not win then anyway. But
     /// after a restore it could, and that entry would be lost.

@@ -1,7 +1,8 @@
 //! [`Store`] keeps a member's Raft log, vote and snapshot in the embedded database redb, in a file or in memory.
 //!
 //! In storage format 1, everything is in redb. From format 2 on, a store with a file appends new log entries to a
-//! write-ahead log in the folder `<file>.d/log`.
+//! write-ahead log in the folder `<file>.d/log`. A state machine on disk writes its own snapshots, which are called
+//! *checkpoints*.
 //!
 //! Everything that Raft relies on is durable when a call returns, or when the [`writer`] reports it. Two values need no
 //! fsync of their own and become durable with a later write: a snapshot of entries that are still in the log, and the
@@ -187,8 +188,8 @@ impl Store {
     }
 
     /// Opens the database `file`. `synced` is the result of [`Node::synced`](crate::Node::synced) in the last process
-    /// that used it, if that is known. No later entry was acknowledged, so the member still votes after it has dropped
-    /// one.
+    /// that used it, if that is known. No later entry was acknowledged, so dropping an incomplete write of later
+    /// entries does not keep the member out of elections.
     pub fn reopen(file: &Path, synced: Option<u64>) -> Result<Self, OpenError> {
         if let Some(folder) = file.parent() {
             std::fs::create_dir_all(folder)

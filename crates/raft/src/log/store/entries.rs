@@ -17,7 +17,7 @@ use crate::types::{Entry, LogId, StorageError};
 /// A batched read stops once its entries have this many bytes, so its last entry may exceed the limit.
 pub(super) const BATCH_BYTES: usize = 1 << 20;
 
-/// Decodes the entry in a row of the write-ahead log.
+/// Decodes a *row* of the write-ahead log, which holds one entry.
 pub(super) fn entry_in(row: &[u8]) -> Io<Entry> {
     read_entry(decode::<Logged>(row)?.entry.unwrap_or_default())
 }
@@ -27,6 +27,7 @@ impl Store {
         self.shared.wal.get()
     }
 
+    /// The last entry on the disk. If the store is opened read-only, the write-ahead log is not consulted.
     pub(super) fn last(&self) -> Io<Option<Entry>> {
         if let Some(last) = self.last_logged()? {
             return read_entry(last.entry.unwrap_or_default()).map(Some);
@@ -90,7 +91,7 @@ impl Store {
     }
 
     /// Measures the existing log and starts tracking the sizes of its entries, so that it can be purged by `limits`.
-    /// Only the log of a durable state is tracked.
+    /// This is done only if the state machine is on disk.
     pub(crate) fn track(&self, limits: LogLimits) -> Result<(), StorageError> {
         let measure = || -> Io<_> {
             let mut sizes = LogSizes::new(limits);
@@ -148,7 +149,7 @@ impl Store {
         Ok(self.wal().map_or(Ok(()), |wal| wal.purge(last.index))?)
     }
 
-    /// Removes the entries that a checkpoint from a leader replaces.
+    /// Removes the entries that a leader's snapshot of a state machine on disk replaces.
     pub(crate) fn replace_until(&self, last: LogId) -> Result<(), StorageError> {
         self.drop_until(last).map_err(|e| self.failed(e))
     }

@@ -53,7 +53,7 @@ impl Store {
     /// Returns the term and the index of the last entry. The member of a cluster with the highest pair has all
     /// committed entries. Blocks.
     pub fn position(&self) -> Result<(u64, u64), StorageError> {
-        // Only a replay reads the write-ahead log of a stopped member.
+        // If the store is opened read-only, `log_state` ignores the write-ahead log, but `replay` reads it.
         let mut last = self.log_state().map_err(|error| self.failed(error))?.last_log_id;
         self.replay(last, |entries| {
             last = entries.last().map(|entry| entry.log_id);
@@ -152,8 +152,8 @@ impl RaftLogStorage<Types> for Store {
 
     async fn purge(&mut self, log_id: LogId) -> Result<(), StorageError> {
         self.begin_purge(log_id).await;
-        // With a durable state, do not wait for the purge. It happens every few seconds under load, and the checkpoint
-        // does not depend on it.
+        // If the state machine is on disk, do not wait for the purge. It happens every few seconds under load, and the
+        // state machine's snapshot does not depend on it.
         if self.is_tracked() { Ok(()) } else { self.flush().await }
     }
 }

@@ -8,7 +8,7 @@ use openraft::EntryPayload;
 use crate::core::LogSizes;
 use crate::types::Entry;
 
-/// Limits of the cache for a durable state; other logs cache nothing extra. The last written batch and all later
+/// Limits of the cache if the state machine is on disk; otherwise both count as 0. The last written batch and all later
 /// entries always stay in memory, whatever their size.
 const RECENT_BYTES: usize = 4 << 20;
 const RECENT_ENTRIES: usize = 256;
@@ -17,7 +17,7 @@ const ENTRY_OVERHEAD: usize = 64;
 
 #[derive(Default)]
 pub struct Tail {
-    /// The sizes of all entries in the log. They are tracked only for a durable state.
+    /// The sizes of all entries in the log. They are tracked only if the state machine is on disk.
     pub sizes: Option<LogSizes>,
     recent: VecDeque<Entry>,
     recent_bytes: usize,

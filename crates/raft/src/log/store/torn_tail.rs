@@ -77,8 +77,9 @@ impl Store {
         self.shared.stopped_wal.get()?.1
     }
 
-    /// Cuts the torn tail off the log, and keeps a copy of it. `last` is the index of the last entry that stays. The
-    /// store is marked as torn first, so that the member stays out of elections even if it crashes again in between.
+    /// Cuts the torn tail off the log, and keeps a copy of it. `last` is the index of the last entry that stays. Unless
+    /// the dropped entries are known never to have been acknowledged, the store is marked as torn first, so that the
+    /// member stays out of elections even if it crashes again in between.
     pub(super) fn drop_tail(&self, tail: &TornTail, last: Option<u64>, folder: &Path) -> Io<()> {
         self.doubt_after(last)?;
         if tail.bytes.is_empty() {

@@ -49,7 +49,7 @@ impl Store {
     }
 
     /// Permanently bars this store from Raft, unless it is barred already. The verdict is persisted before it becomes
-    /// visible, so that a crash cannot undo it.
+    /// visible, so that a crash cannot undo it. If that write fails, the verdict holds only in memory.
     pub(crate) async fn condemn(&self, health: StoreHealth, what: String) {
         let condemn = move |store: &Self| {
             let fault = Fault { health, what };
@@ -110,6 +110,7 @@ impl Store {
         self.run(move |store| store.put(POSSIBLE_LOSS, &now.to_be_bytes(), Immediate)).await.map_err(|e| self.failed(e))
     }
 
+    /// The Unix time in seconds that `note_possible_loss` last recorded, or 0 if there is none.
     pub(crate) fn possible_loss(&self) -> u64 {
         self.shared.possible_loss.load(Ordering::Relaxed)
     }
@@ -190,8 +191,8 @@ impl Store {
         Ok(())
     }
 
-    /// Handles a log that ends before `applied`, the last entry in the state machine, by purging it and marking it as
-    /// torn.
+    /// Handles a log that ends before `applied`, the last entry in the state machine, by purging it. The log is marked
+    /// as torn, unless it is known to have had no further synced entry.
     ///
     /// A crash can cause this while a checkpoint is installed, or after the others committed entries that this disk was
     /// still writing. But so can an old copy of the log, hence the torn mark. For the only voter this fails with a
