@@ -3,7 +3,7 @@
 //! An Ed25519 or ECDSA signature takes about 30 µs, so such a certificate is signed directly in the async task. RSA
 //! takes twenty times longer, and a request with JWTs may need 19 signatures. So if the issuer has an RSA key or JWTs
 //! are enabled, signing runs on blocking threads, with at most one call per client address at a time, unless that
-//! address is a local proxy's.
+//! address is that of a proxy in sentry's own pod.
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -57,7 +57,8 @@ impl Store {
     }
 
     /// Stores `next` in the Secret or the files, unless they have changed since `revision`. The ConfigMap with the
-    /// public part is written separately, by [`Store::write_copy`].
+    /// public part is written separately, by [`Store::write_copy`]. An empty item of `next.rotation` is removed from
+    /// the store, but an empty part of the bundle keeps its stored value.
     pub async fn write(&self, next: &Snapshot, revision: Revision) -> Result<(), StoreError> {
         match (self, revision) {
             (Self::Kubernetes(store), Revision::Kubernetes(objects)) => store.write(next, *objects).await,

@@ -94,7 +94,7 @@ struct TokenValidator {
 #[derive(Debug, Clone, Default)]
 pub struct Settings {
     pub lifetimes: Lifetimes,
-    /// The options of each `jwks` validator, as pairs of a lowercase name and a value.
+    /// The options of each `jwks` validator, as pairs of a lowercase name and a value. Only the last validator is used.
     pub jwks: Vec<Vec<(String, String)>>,
 }
 

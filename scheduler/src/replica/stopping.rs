@@ -10,8 +10,8 @@ use crate::hub::HubHandle;
 
 /// How long a stopping replica waits for the results of its deliveries.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(4);
-/// How long a stopping replica waits to be removed from the list of replicas, and for its sidecars to disconnect. That
-/// may never happen: there may be no leader.
+/// How long a stopping replica waits to be removed from the list of replicas that `WatchHosts` sends, and for its
+/// sidecars to disconnect. That may never happen: there may be no leader.
 const WITHDRAWAL_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a stopping replica waits for the leader to confirm that its streams are closed. There may be no leader.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(1);

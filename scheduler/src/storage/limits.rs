@@ -90,8 +90,8 @@ impl Limits {
         *self.space.lock() = space;
     }
 
-    /// Measures the volume, which may have been enlarged or have other users, and adjusts the reserve file. Blocks on
-    /// the disk. For `rewrite`, see [`Space::rewrite`].
+    /// Measures the volume, which may have been enlarged or have other users, and creates or removes the file that
+    /// reserves disk space (see `ballast`). Blocks on the disk. For `rewrite`, see [`Space::rewrite`].
     pub fn measure(&self, rewrite: u64) {
         let Some(disk) = self.store.ancestors().skip(1).find_map(|folder| rustix::fs::statvfs(folder).ok()) else {
             return;

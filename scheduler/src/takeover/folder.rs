@@ -14,7 +14,7 @@ use super::error::Error;
 use crate::core::{JobRecord, MAX_INLINE, UploadId};
 use crate::storage::codec;
 
-/// Maximum bytes of a log entry that combines several jobs. A larger job gets an entry of its own.
+/// Maximum bytes of a log entry that combines several records. A larger record gets an entry of its own.
 const ENTRY_SIZE: usize = 256 << 10;
 
 /// The contents of a folder as a stream: first the term and index at which its etcd log ends, then its jobs. The stream

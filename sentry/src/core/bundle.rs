@@ -147,7 +147,7 @@ impl X509Bundle {
     }
 
     /// Whether the path length constraints allow two more CA certificates below the issuer. A root rotation needs that
-    /// for the cross-signed new root and the new issuer. Otherwise a new root requires restarts.
+    /// for the cross-signed new root and the new issuer. Otherwise a new root requires a restart of every sidecar.
     pub fn has_room_for_successor(&self) -> bool {
         let has_room = |certificate: &CaCertificate, below: usize| {
             certificate.path_len.is_none_or(|length| usize::try_from(length).is_ok_and(|length| length >= 2 + below))

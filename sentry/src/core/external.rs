@@ -29,6 +29,7 @@ const LEAST_AGE: i64 = 3;
 /// The user's settings for issuers from an external authority.
 #[derive(Debug)]
 pub struct Policy {
+    /// The *pinned* roots, from `--external-trust-anchors`. A new issuer must chain to one of them.
     pub roots: PinnedRoots,
     /// Whether a move may proceed even if that breaks the connections of sidecars that trust only the old root.
     pub allows_outage: bool,
@@ -36,7 +37,8 @@ pub struct Policy {
 
 /// Whether to ask the authority for an issuer now. That is the case if a renewal is due or was requested, if the stored
 /// issuer did not come from an authority, or if the stored root is not a pinned one. Fails with the reason if a move is
-/// needed but has to wait.
+/// needed but has to wait. While a rotation announces its new root, only the next issuer of a move that waits for pods
+/// is renewed.
 ///
 /// Returns false for an empty bundle, and for one that is invalid for another reason than its expiry, because
 /// [`super::reconcile`] decides about those.
@@ -99,7 +101,7 @@ fn check_move(snapshot: &Snapshot, policy: &Policy, now: i64) -> Result<(), Fail
 /// refuse a later one.
 ///
 /// This is normally `now - skew`. If the stored issuer expires soon, the margin shrinks to a tenth of its remaining
-/// lifetime, but never below `LEAST_AGE`.
+/// lifetime, but never below `LEAST_AGE`. With no stored issuer, it is `LEAST_AGE`.
 pub fn valid_since(snapshot: &Snapshot, skew: i64, now: i64) -> i64 {
     let left = snapshot.lineage().map_or(0, |lineage| lineage.end().saturating_sub(now));
     now - skew.min(left / 10).max(LEAST_AGE)

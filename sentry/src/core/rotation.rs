@@ -1,11 +1,12 @@
 //! The state machine that replaces the root certificate while applications keep running. It decides the next write from
 //! the stored state, the time, and the trust anchors that the pods have.
 //!
-//! A rotation begins on the user's command, or when the CA expires soon. In the phase *Announce*, the new root is
-//! published beside the old one while the old issuer still signs. This lasts until the new root has had time to reach
-//! all replicas and services. In the phase *Sign*, the new issuer signs. This normally lasts until the old CA expires
-//! or the user gives the command `retire`. A rotation that the user began also ends once the old issuer's leaves have
-//! expired and all pods trust the new root.
+//! A rotation begins on the user's command, when the configuration asks for another root, or when a CA that sentry
+//! created expires soon (`Blocked` has the exceptions). In the phase *Announce*, the new root is published beside the
+//! old one while the old issuer still signs. This lasts until the new root has had time to reach all replicas and
+//! services. In the phase *Sign*, the new issuer signs. This normally lasts until the old CA expires or the user gives
+//! the command `retire`. A rotation that the user began also ends once the old issuer's leaves have expired and all
+//! pods trust the new root.
 //!
 //! A *bridge* is a cross-signed certificate for the new root, signed by the old issuer, through which pods that trust
 //! only the old root accept the new issuer. Without one, Announce also waits until all pods trust the new root, unless

@@ -59,7 +59,8 @@ impl std::fmt::Debug for KubeStore {
 }
 
 impl KubeStore {
-    /// Creates a store in `namespace`, and starts to watch its objects. `names` are the data keys in the Secret and the ConfigMap.
+    /// Creates a store in `namespace`, and starts to watch its objects. `names` are the data keys in the Secret and the
+    /// ConfigMap.
     pub fn new(client: &Client, namespace: &str, names: ItemNames) -> Self {
         let resources = [ApiResource::erase::<Secret>(&()), ApiResource::erase::<ConfigMap>(&())];
         Self {

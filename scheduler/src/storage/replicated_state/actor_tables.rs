@@ -36,7 +36,8 @@ impl ActorTables {
         &self.ledgers
     }
 
-    /// Namespaces whose sidecars must use the protocol of the placement service.
+    /// Namespaces whose sidecars must use the placement service's protocol, with its hash ring, instead of the
+    /// scheduler's. This includes those that are still switching to it.
     pub fn ring_namespaces(&self) -> Arc<BTreeSet<Arc<str>>> {
         self.ring_namespaces.clone()
     }

@@ -30,7 +30,7 @@ struct Salvage {
     /// Descriptions of the unreadable parts, whose jobs may be unknown.
     gaps: Vec<String>,
     /// For each job that was recovered from the log, a lower bound on its original version. Salvaged jobs get new
-    /// versions, so this is needed to skip results that belong to an earlier job with the same key.
+    /// versions, so this is needed to skip `Settle` records that belong to an earlier job with the same key.
     versions: HashMap<Arc<str>, Version>,
     /// A lower bound on the last version that the original store had assigned at this point of the replay.
     last_version: Version,

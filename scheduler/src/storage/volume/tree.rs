@@ -212,6 +212,7 @@ pub(super) struct Shared {
     pub(super) current: Mutex<(Option<u64>, Weak<Tree>)>,
     pub(super) last_number: AtomicU64,
     faults: Faults,
+    /// Whether the volume is full. A snapshot that is being sent then fails once the tree has changed since it began.
     pub(super) is_full: AtomicBool,
     /// A file lock that keeps other processes from opening the folder.
     _lock: File,

@@ -17,7 +17,7 @@ pub enum Cause {
     Unapproved,
     /// An approver has denied the CertificateRequest.
     Denied,
-    /// The authority's answer is not a usable issuer below one of the roots that the user has pinned.
+    /// The authority's answer is not a usable issuer below one of the roots in `--external-trust-anchors`.
     WrongChain,
     /// The new issuer is below a new root that the old issuer cannot cross-sign, so sidecars that trust only the old
     /// root would refuse its certificates.

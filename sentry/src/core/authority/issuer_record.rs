@@ -19,7 +19,7 @@ const LIFE_PART: i64 = 3;
 #[serde(default)]
 pub struct IssuerRecord {
     /// The newest issuer from an authority, and the one that was signing when it arrived. During a root rotation, the
-    /// older one keeps signing until the phase Sign.
+    /// older one keeps signing while the new root is being announced.
     issuers: Vec<Obtained>,
     /// No replica starts an attempt before this time, because one is asking already, or because the signed issuer is
     /// not yet valid by every clock.

@@ -13,6 +13,7 @@ use crate::core::keys::{KeyError, PublicKey, pem_block};
 pub struct CaCertificate {
     pub der: Vec<u8>,
     pub subject: Vec<u8>,
+    /// The name, in DER, of the CA that signed this certificate.
     pub issuer: Vec<u8>,
     pub key: PublicKey,
     pub key_id: Option<Vec<u8>>,

@@ -52,8 +52,8 @@ pub struct PublicCopy {
     /// The annotation `dapr.io/old-root-end`, in RFC 3339: the time during a root rotation after which pods that trust
     /// only the old root stop working. The operator uses it to schedule their eviction.
     pub old_root_end: Option<String>,
-    /// The annotation `dapr.io/retired-roots`: the key digests of the roots that the user has retired. `kubectl dapr`
-    /// uses it to list the pods that still trust one of them.
+    /// The annotation `dapr.io/retired-roots`: the key digests of the removed roots that the user has retired with the
+    /// command `retire`. `kubectl dapr` uses it to list the pods that still trust one of them.
     pub retired_roots: Option<String>,
 }
 

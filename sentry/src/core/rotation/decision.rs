@@ -42,7 +42,7 @@ pub struct Settings {
     /// Time that a new root is given to reach all replicas, the injector and the control plane, before its issuer
     /// signs.
     pub settle: i64,
-    /// Longest lifetime of a leaf.
+    /// Longest lifetime of a leaf, plus the allowed clock skew.
     pub ttl: i64,
     /// Whether an external authority is configured.
     pub is_external: bool,
@@ -108,7 +108,7 @@ pub enum Change {
     /// The new issuer signs from now on, but its chain does not lead to the old root. There may be pods that trust only
     /// the old root, and these refuse its certificates.
     SigningUnbridged,
-    /// The old root was removed.
+    /// The rotation has ended and the old root was removed, with or without the command `retire`.
     Retired {
         /// Pods that still had only the old root.
         left: PodCount,
@@ -126,8 +126,8 @@ pub enum Change {
     Cancelled,
     /// The announced root was withdrawn, because the configuration no longer asks for it.
     TakenBack,
-    /// The issuer's authority is no longer configured, so nobody renews the issuer. The rotation will be cut short at
-    /// this time, so that the next move can begin.
+    /// The issuer's authority is no longer configured, so nobody renews the issuer. After this time, the rotation is
+    /// cut short for the next move. If that leads to another authority, it must return an issuer first.
     GivesWayAt(i64),
     /// The issuer's authority is configured again, so the deadline of `GivesWayAt` no longer applies.
     Resumed,
@@ -176,7 +176,7 @@ pub struct View<'a> {
     pub snapshot: &'a Snapshot,
     pub bundle: &'a X509Bundle,
     pub settings: Settings,
-    /// The roots that the user has pinned for the external authority; `None` if no authority is configured.
+    /// The roots in `--external-trust-anchors`; `None` if no authority is configured.
     pub pinned: Option<&'a PinnedRoots>,
     pub now: i64,
     /// Whether an app may sign the histories of its workflows. The old root must then stay, so that these can still be

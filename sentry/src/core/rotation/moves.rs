@@ -2,7 +2,8 @@
 //! rotation to or from the root of an external authority is a CA migration, which the code calls a *move*.
 //!
 //! In the phase Announce, the old issuer still signs. If the configuration no longer asks for the new root of a move,
-//! that root is withdrawn once the settle time is over, which lets a rollout of the configuration finish first.
+//! that root is withdrawn once `--root-rotation-settle` has passed, which lets a rollout of the configuration finish
+//! first.
 //!
 //! In the phase Sign, the new issuer signs. If the old root is an external one that the configuration asks for again,
 //! and every pod is sure to trust it still, the rotation is rolled back at once (a *return*). Otherwise, if the new
@@ -19,8 +20,8 @@ use crate::core::bundle::lineage::Lineage;
 use crate::core::bundle::snapshot::Snapshot;
 use crate::core::rotation::removed_roots;
 
-/// Whether this issuer matches the configuration. With an external authority, it must chain to a pinned root. Without
-/// one, it must not have come from an authority.
+/// Whether this issuer matches the configuration. With an external authority, it must chain to a root in
+/// `--external-trust-anchors`. Without one, it must not have come from an authority.
 fn is_wanted(view: View<'_>, lineage: &Lineage) -> bool {
     let is_own = || IssuerRecord::of(view.snapshot).renewal(lineage).is_none();
     view.pinned.map_or_else(is_own, |pinned| pinned.sign(lineage))

@@ -41,7 +41,7 @@ pub struct State {
     /// trust the new root.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub waits_since: Option<i64>,
-    /// The deadline at which the phase Sign is cut short, so that the next move can begin. It is set if the issuer's
+    /// The time after which the phase Sign may be cut short, so that the next move can begin. It is set if the issuer's
     /// authority is no longer configured, because nobody renews the issuer then.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub gives_way_at: Option<i64>,

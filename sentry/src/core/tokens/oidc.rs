@@ -14,7 +14,8 @@ pub struct Discovery {
     pub jwks_uri: Option<String>,
     /// Path prefix of both endpoints, without a trailing slash.
     pub prefix: String,
-    /// Host names that requests may be addressed to. An empty list allows all.
+    /// Host names that requests may be addressed to. An empty list or `*` allows all. If a request has
+    /// `X-Forwarded-Host`, that is checked instead of `Host`.
     pub allowed_hosts: Vec<String>,
     pub algorithm: Algorithm,
     pub tls: bool,
