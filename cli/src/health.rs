@@ -115,8 +115,8 @@ pub async fn warnings(cluster: &Cluster, scope: Option<&str>) -> Seen<Vec<Event>
     cluster.objects(scope).with_fields("type=Warning").list(|event| Some(Event::read(event))).await
 }
 
-/// Returns the control plane services that have no ready replica, and the jobs in `scope`. If no scheduler is
-/// installed, the list of jobs is empty.
+/// Returns the control plane services that have no ready replica, and the jobs in `scope`. Placement is not listed if a
+/// ready scheduler places the actors. If no scheduler is installed, the list of jobs is empty.
 async fn control_plane(cluster: &Cluster, scope: Option<&str>) -> (Vec<Role>, Seen<Jobs>) {
     let pods = Role::ALL.map(async |role| Some((role, control_plane::pods(cluster, role).await.ok()?)));
     let pods: Vec<_> = join_all(pods).await.into_iter().flatten().collect();

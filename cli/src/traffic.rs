@@ -66,8 +66,9 @@ pub async fn read(cluster: &Cluster, pod: &Pod) -> Option<Seen<Reading>> {
 /// Scrapes `pods` again to see which of their requests fail now, and updates their readings in `answers`.
 ///
 /// With `--interval`, it scrapes once after that time. Otherwise it scrapes up to `ROUNDS` times, with short pauses,
-/// while a reading is in doubt: requests to some peer once succeeded, but have only failed since the first scrape. The
-/// extra rounds renew the deadline, unless `--timeout` is given, so that `check` comes to the same result as `apps`.
+/// while a reading is in doubt: requests to some peer once succeeded and have only failed since the first scrape, but
+/// too briefly and too rarely to rule out chance. The extra rounds renew the deadline, unless `--timeout` is given, so
+/// that `check` comes to the same result as `apps`.
 pub async fn watch(cluster: &Cluster, pods: &[&Pod], answers: &mut HashMap<String, Answers>) {
     let (began, timeout) = (Instant::now(), cluster.time_left().max(PAUSE));
     for _ in 0..if pods.is_empty() { 0 } else { ROUNDS } {

@@ -42,8 +42,8 @@ impl Template {
         self.container()["volumeMounts"].as_array()?.iter().find(|mount| mount["name"] == VOLUME)?["mountPath"].as_str()
     }
 
-    /// The reader that mounts `claim` at `folder`. If a pod uses the claim, `node` must be its node, because most volumes
-    /// can be attached to only one. The reader has none of the scheduler's labels, so no Service selects it.
+    /// The reader that mounts `claim` at `folder`. If a pod uses the claim, `node` must be its node, because most
+    /// volumes can be attached to only one. The reader has none of the scheduler's labels, so no Service selects it.
     pub fn reader(&self, (claim, folder): (&str, &str), node: Option<&str>, image: Option<&str>) -> Value {
         let (pod, container) = (&self.0, self.container());
         json!({

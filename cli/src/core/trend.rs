@@ -1,4 +1,5 @@
 //! The rate, errors and latency of the requests between an app and one peer, over the last quarter of an hour.
+//! A *reading* is one periodic scrape of the sidecars' metrics by the web UI.
 
 use jiff::{SignedDuration, Timestamp};
 

@@ -17,8 +17,8 @@ pub fn class(tone: Tone) -> Option<&'static str> {
     }
 }
 
-/// Renders a fix. A command in backticks is set as code, which one click selects. Other texts may quote users, whose
-/// backticks must not look like our commands.
+/// Renders a fix. A command in backticks is set as code, which one click selects. Use it only for fixes: other texts
+/// may quote users, whose text in backticks must not look like a suggested command.
 pub fn advice(text: &str) -> Markup {
     let text = printable(text);
     let parts: Vec<_> = text.split('`').collect();

@@ -56,7 +56,7 @@ impl Frame<'_> {
             .filter(|_| !self.options.typing)
     }
 
-    /// The form of the filter. A page that reloads itself has a link to it instead, because a reload erases what is typed.
+    /// The form of the filter. A page that reloads itself only links to it, because a reload erases what is typed.
     fn filter(&self) -> Markup {
         let (options, namespace) = (self.options, self.scope.unwrap_or("All namespaces"));
         html! { @if self.refresh().is_some() {

@@ -1,5 +1,6 @@
-//! Reads the cluster in the background, and keeps the latest results, so that a page never waits for a slow cluster.
-//! Only the visit of a page starts a reader, and it ends by itself when the visits end.
+//! Reads the cluster in the background, and keeps the latest results, so that a slow cluster delays a page by at most
+//! `PATIENCE`. A *reader* is a task that repeats one such *reading*. Only the visit of a page starts it, and it ends by
+//! itself when the visits end.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -13,7 +14,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 /// Max number of keys in one `Kept`. The least recently visited one is evicted to make room for a new one.
 const SLOTS: usize = 20;
-/// For how long a page waits for a reading if it has none, or only a stale one.
+/// For how long a visit that starts a reader waits, if there is no result or only a stale one. Other visits never wait.
 const PATIENCE: Duration = Duration::from_secs(1);
 /// The age from which a reading is stale. Pages then warn of its age.
 pub const STALE: SignedDuration = SignedDuration::from_mins(1);

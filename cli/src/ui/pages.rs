@@ -62,8 +62,8 @@ pub fn router(site: Site) -> Router {
         .layer(from_fn_with_state(site, valid_query))
 }
 
-/// Middleware that answers 404 if the query is invalid. The name of its namespace must be checked, because it is inserted
-/// into the paths of requests to the API server.
+/// Middleware that answers 404 if the query is invalid. The namespace in it must be a valid name, because it is
+/// inserted into the paths of requests to the API server.
 async fn valid_query(State(site): Shared, request: Request, next: Next) -> Response {
     let Ok(Query(options)) = Query::<Options>::try_from_uri(request.uri()) else {
         return site.not_found("The address has a value that no link of these pages has.", &Options::default());

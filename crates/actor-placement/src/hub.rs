@@ -266,7 +266,7 @@ impl Hub {
         }
     }
 
-    /// Delivers a tick to every namespace whose deadline has passed.
+    /// Delivers `Event::Tick` to every namespace whose deadline has passed.
     fn tick(&mut self) {
         let now = self.check_clock();
         if let Some((coordinator, local)) = self.leading() {
@@ -325,8 +325,8 @@ impl Hub {
         }
     }
 
-    /// Does the work of the current stage of a shutdown. Called after each input, so that no stream closes unnoticed between the end
-    /// of that work and the next stage.
+    /// Does the work of the current stage of a shutdown. Called after each input, so that no stream closes unnoticed
+    /// between the end of that work and the next stage.
     fn continue_shutdown(&mut self) {
         let has_successor = self.context.options.replicas > 1;
         let is_busy = match self.stage {

@@ -28,8 +28,8 @@ const CREDENTIALS: [&str; 18] = [
         r#"(?:\\"(?:\\\\\\"|[^"])*"|"(?:\\.|[^"])*"|`(?s:.*?)(`: |$))"#,
     ),
     r"(addr for network |invalid URL path: |unexpected option: )\S+",
-    // A host that DNS does not know, unless it has the form of `redis-master` or `db.shop`. With the password `a@b#c`,
-    // a driver looks up `b`.
+    // The host in a DNS error, unless it has the form of `redis-master` or `db.shop`. It may be a piece of a password:
+    // with the password `a@b#c`, a driver looks up `b`.
     r"(lookup )(?:[^\s:.-]+|\S*[^\sa-z0-9.:_-][^\s:]*)(: no such host|: i/o timeout| on \S+:53)",
     // What follows the first colon of a URL, unless it is a port. The `@` may come after a space, or be cut off.
     r#"(://[^\s:/?#"\[]*:)\d*[^\s\d/?#@"'`,;:.)\]>\\](?:[^@]*(?:@[^\s"]*)?(@)|[^\s"]*)"#,

@@ -64,9 +64,9 @@ fn of_method(method: &str) -> Option<Peer> {
     Some(Peer { kind, name: String::new(), topic: None })
 }
 
-/// Classifies the HTTP or gRPC status of a request. For a Component, a 400 or 404 is a failure, because the sidecar
-/// answers so if it lacks the Component. For a call to an app it is only a refusal, because the sidecar passes on that
-/// app's own answer.
+/// Classifies the HTTP or gRPC status of a request. A *refusal* is a negative answer that is part of normal operation,
+/// such as a 409. For a Component, a 400 or 404 is an error, because the sidecar answers so if it lacks the Component.
+/// For a call to an app it is only a refusal, because the sidecar passes on that app's own answer.
 fn outcome(kind: Kind, status: &str) -> Outcome {
     match status {
         _ if status == "OK" || status.starts_with(['1', '2', '3']) => Outcome::Success,

@@ -41,6 +41,7 @@ impl Reading {
         }
     }
 
+    /// Whether any request has failed since the sidecar started. A 404 or the like to a calling app does not count.
     pub fn has_failures(&self) -> bool {
         self.total.iter().any(|(peer, counts)| counts.errors > 0.0 || counts.refusals > 0.0 && peer.kind != Kind::Serve)
     }

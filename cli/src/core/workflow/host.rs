@@ -130,7 +130,7 @@ impl Host {
     }
 
     /// If every worker's sidecar is disconnected from placement or the scheduler, names the service that the first one
-    /// lacks.
+    /// lacks. `None` also if the metadata of some running sidecar could not be read.
     pub fn cut_off_from(&self) -> Option<&'static str> {
         self.cut_off.first().copied().filter(|_| self.cut_off.len() == self.workers && !self.is_silent)
     }

@@ -16,7 +16,7 @@ use crate::core::facts::log::{Line, Log};
 use crate::core::jobs::{JANITOR, Job};
 use crate::core::output::words::{count, span, when, word};
 
-/// The min number of consecutive failures that make an instance count as stuck. Fewer may be chance.
+/// The min number of consecutive failures for an instance to count as stuck. They must also last `GRACE_PERIOD`.
 const FAILURES: usize = 3;
 /// How long failures must have lasted to make an instance count as stuck. Their number alone is not enough, because
 /// daprd 1.19 retries within 50 ms.
@@ -73,8 +73,8 @@ impl Instance {
         }
     }
 
-    /// The cause for a parent that waits for this instance, if this one is stuck, is suspended, or had ended long before
-    /// the parent was read at `read_at`. The parent shows it, because users know the parent's ID and will look there.
+    /// The cause for a parent that waits for this instance, if this one is stuck, is suspended, or had ended at least
+    /// `GRACE_PERIOD` before the parent was read at `read_at`. The parent shows it, because users know the parent's ID.
     pub fn as_child(&self, read_at: Timestamp) -> Option<Standstill> {
         let has_long_ended =
             self.status.has_ended() && self.updated.is_some_and(|at| read_at.duration_since(at) >= GRACE_PERIOD);
@@ -231,6 +231,7 @@ impl<'a> Case<'a> {
 
     /// The cause if a timer or an activity has no reminder that could end it. `None` if the instance has a reminder for
     /// its next turn, which may be about to run, or a `JANITOR` reminder, with which activities need none of their own.
+    /// It also requires that all reminders were read, and that the instance had not changed for `GRACE_PERIOD` by then.
     fn without_reminder(&self) -> Option<Standstill> {
         let is_settled = self.hosts.all_read_at?.duration_since(self.instance.updated?) >= GRACE_PERIOD;
         (is_settled && self.turns().iter().all(|job| job.name.starts_with("timer"))).then_some(())?;
@@ -274,7 +275,7 @@ impl<'a> Case<'a> {
 
     /// Whether the workflow is still retrying these failed attempts, by a retry policy or in a loop. That is so if
     /// another attempt or a backoff timer is open, or if the current pause is less than three times the longest pause
-    /// between these attempts.
+    /// between these attempts. That pause counts until the first open timer or wait is due, and at least until now.
     fn is_retried(&self, failed: &[&Step]) -> bool {
         let pauses = failed.windows(2).filter_map(|pair| Some(pair[0].began?.duration_since(pair[1].ended?)));
         let timers =

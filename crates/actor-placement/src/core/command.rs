@@ -25,8 +25,9 @@ pub enum Order {
     /// sidecar then sees every type as changed, so the next UNLOCK also releases types that an earlier stream left
     /// blocked (docs/compatibility/placement.md#actor-types-that-stay-blocked).
     Types(Arc<Table>),
-    /// An UPDATE with the table that the sidecar already has, and with actor `types` that have no hosts yet. A 1.18 sidecar
-    /// then queues the calls of these types until the UNLOCK (docs/compatibility/placement.md#a-hosts-first-calls).
+    /// An UPDATE with the table that the sidecar already has, and with actor `types` that have no hosts yet. A 1.18
+    /// sidecar then queues the calls of these types until the UNLOCK
+    /// (docs/compatibility/placement.md#a-hosts-first-calls).
     NewTypes {
         /// Version of the round.
         version: u64,
@@ -98,8 +99,8 @@ pub enum EndReason {
     /// The sidecar uses the scheduler's protocol (rendezvous hashing), but its namespace must use the hash ring,
     /// because some of its sidecars know only the ring.
     OtherProtocol,
-    /// A 1.16 sidecar has been locked for almost 15 s, and there is no table that it may use yet. It unlocks itself after 15 s,
-    /// and an UNLOCK that arrived after that would leave it blocked.
+    /// A 1.16 sidecar has been locked for almost 15 s, and there is no table that it may use yet. It unlocks itself
+    /// after 15 s, and an UNLOCK that arrived after that would leave it blocked.
     UnlockOverdue {
         /// Version of the round whose UNLOCK is overdue.
         version: u64,

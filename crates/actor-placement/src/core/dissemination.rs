@@ -218,6 +218,7 @@ impl Dissemination {
         self.is_forgotten
     }
 
+    /// Whether there is no stream, no held host and no running round. The table may still list hosts.
     pub fn is_empty(&self) -> bool {
         self.streams.is_empty() && self.holds.is_empty() && self.round.phase == Phase::Idle
     }

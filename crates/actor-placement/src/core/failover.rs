@@ -2,15 +2,17 @@
 //! Such a host is *held*: it stays in the table for a while, because it may still run actors. The submodules have a
 //! replica's record of its streams, and the leases that bound how long a partitioned replica or sidecar may act.
 //!
-//! Each replica announces to a new leader which orders (LOCK, UPDATE, UNLOCK) its streams got last. An unlocked stream
-//! with the current table continues undisturbed, unless a round is running. Any other stream with a table is *stale*:
-//! its table may be outdated. It is queued until it gets the current table or the next one, and no hosts or actor types
-//! are added before that. A locked daprd 1.16 gets no second LOCK, only the UNLOCK that it still needs.
+//! Each replica announces to a new leader which orders (LOCK, UPDATE, UNLOCK) its streams got last. A *round* sends a
+//! new table by these three orders. An unlocked stream with the current table continues undisturbed, unless a round is
+//! running. Any other stream with a table is *stale*: its table may be outdated. It is queued until it gets the current
+//! table or the next one, and no hosts or actor types are added before that. A locked daprd 1.16 gets no second LOCK,
+//! only the UNLOCK that it still needs.
 //!
 //! If a replica is lost while a table is being sent, its hosts may have that table or the previous one. The round is
 //! abandoned, and for their actor types the next table is limited to what both have in common. A new leader does not
 //! know the previous table. So unless Raft has recorded that all hosts installed the current one, it waits until no
-//! host is held, or until a stream proves that they did.
+//! host is held, or until an announced stream proves that they did: it was unlocked with that table, and is not daprd
+//! 1.16. That is no proof if the previous leader did not wait for a draining host.
 
 pub mod renewals;
 pub mod replica_lease;
@@ -197,7 +199,8 @@ impl Dissemination {
     }
 
     /// Whether the next table may add hosts or actor types, apart from the types of held hosts. It may not while a
-    /// stale host may use another table, or while the UNLOCK of a stream in the round is deferred.
+    /// stale host may use another table, or while a stream in the round must stay locked because a 1.16 sidecar may
+    /// still run calls of its new actors.
     pub(super) fn next_table_may_grow(&self) -> bool {
         let takes_part = |id| self.streams.get(&id).is_some_and(|stream| stream.in_round);
         self.streams.stale().is_empty() && !self.unlocks.deferred().any(takes_part)

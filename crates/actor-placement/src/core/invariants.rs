@@ -20,8 +20,8 @@ pub enum Violation {
         /// Version of the LOCK that the stream got.
         version: u64,
     },
-    /// A stream has the wrong table. For example, between rounds and once the current table is settled, every admitted
-    /// stream must have it, unless it stays locked while another host drains.
+    /// A stream has the wrong table. For example, between rounds and once all hosts have installed the current table,
+    /// every admitted stream must have been unlocked with it, unless it stays locked while another host drains.
     #[error("{stream:?} holds table {held:?} instead of {version}")]
     OtherTable { stream: StreamId, held: Option<u64>, version: u64 },
     #[error("{stream:?} is queued and in a round")]

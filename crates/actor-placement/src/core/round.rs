@@ -172,8 +172,9 @@ impl Round {
         self.waiting.retain(|_, streams| !streams.is_empty());
     }
 
-    /// Restarts the timeouts of sidecars if a deadline has passed by more than [`SUSPENDED_AFTER`]. This process then
-    /// did not run, or its clock jumped, and acknowledgements that arrived meanwhile may still be unread.
+    /// Restarts the timeouts of sidecars if a deadline has passed by more than [`SUSPENDED_AFTER`], at most
+    /// `MAX_EXCUSES` times per phase. This process then did not run, or its clock jumped, and acknowledgements that
+    /// arrived meanwhile may still be unread.
     pub fn excuse_suspension(&mut self, now: Moment, limits: &Limits) {
         let sidecars = self.expected().filter(|(sidecar_version, _)| sidecar_version.is_sidecar());
         let first = sidecars.map(|awaited| self.deadline_of(awaited, limits)).min();

@@ -60,8 +60,8 @@ impl Limits {
     pub fn after(&self, cut: Cut) -> Duration {
         match cut {
             Cut::Broken => DRAIN,
-            // Part of the sidecar's time to notice has passed: the silence has already lasted for one of the two
-            // timeouts, or until the keepalive ended the connection, which takes longer.
+            // Part of the sidecar's time to notice has passed: the silence has already lasted for the timeout of a LOCK
+            // or an UPDATE, or until the keepalive ended the connection, which takes longer.
             Cut::Silent => NOTICED_AFTER.saturating_sub(self.lock.min(self.disseminate)) + DRAIN,
         }
     }

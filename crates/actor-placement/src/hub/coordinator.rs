@@ -327,7 +327,8 @@ impl Coordinator {
         self.namespaces.take_due(now)
     }
 
-    /// If a namespace's deadline is due, first drops the links of followers that have been silent.
+    /// If a namespace's deadline is due, first drops the links of followers that have been silent for `QUIET`, which is
+    /// shorter than the idle timeout of a link.
     ///
     /// A follower that is partitioned from the leader may not have received the order that is timing out, and would not
     /// receive the command to end the stream either. So it is treated as lost, which keeps its hosts in the table.
@@ -340,7 +341,7 @@ impl Coordinator {
         }
     }
 
-    /// Drops the links of followers that are silent or too slow.
+    /// Drops the links that have exceeded their idle timeout, or whose send queue has overflowed.
     pub fn drop_lost_followers(&mut self, local: &mut LocalStreams, now: Moment) {
         for replica in self.followers.lost(now) {
             self.lose(local, replica);

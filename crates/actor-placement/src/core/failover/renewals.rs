@@ -103,7 +103,8 @@ fn key(namespace: &Arc<str>, state: &StreamState) -> HostKey {
 }
 
 impl<F: Clone> Renewals<F> {
-    /// Gives a new stream a lease, if its sidecar supports one and its previous leases did not just expire.
+    /// Gives a new stream a lease, if its sidecar supports one, unless the host's last `WITHDRAWN_AFTER` leases have
+    /// all expired, the latest within `REMEMBERED`.
     pub fn open(&mut self, namespace: &Arc<str>, state: &StreamState) -> Grant {
         // A client without API level is a test client of upstream.
         if state.sidecar_version != SidecarVersion::V118 || state.host.api_level == 0 {
@@ -185,8 +186,9 @@ impl<F: Clone> Renewals<F> {
         leased.of_leader.pop_front_if(|number| *number == leased.acknowledged).is_none()
     }
 
-    /// Removes a stream that its sidecar has closed. The sidecar does not say why. If the stream had got an order, and
-    /// was young or had missed renewals, its lease is assumed to have expired.
+    /// Removes a stream that its sidecar has closed. The sidecar does not say why. Its lease is assumed to have expired
+    /// if it had got an order, and either had fewer than `PROVEN_AFTER` periodic renewals or had acknowledged nothing
+    /// for `UNANSWERED`.
     pub fn closed_by_sidecar(&mut self, now: Moment, stream: StreamId) {
         let Some(leased) = self.streams.remove(&stream).filter(|leased| leased.locked.is_some()) else { return };
         if leased.renewals < PROVEN_AFTER || leased.answered + UNANSWERED <= now {

@@ -3,8 +3,9 @@
 //! The leader decides about every stream, and sends it the orders LOCK, UPDATE and UNLOCK. The replica that has the
 //! connection forwards the messages, and remembers what a new leader needs: the actor types that the host last
 //! reported, whether it was sent a LOCK without an UNLOCK, and the table version of its last UNLOCK. Acknowledgements
-//! are not remembered, because an UNLOCK implies that the table was acknowledged. Only daprd 1.16, which acknowledges
-//! nothing, may be unlocked before the other streams have the table.
+//! are not remembered, because an UNLOCK implies that the table was acknowledged. But daprd 1.16, which acknowledges
+//! nothing, may be unlocked before the other streams have the table. And the leader does not wait for a host that is
+//! still draining after a timeout.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! Rate-limits how often *queued* streams, which wait for a table of actor hosts, are admitted between rounds. The
-//! start of a round admits them regardless of this limit.
+//! Rate-limits how often *queued* streams, which wait for a table of actor hosts, are admitted between the *rounds*
+//! that send new tables. The start of a round admits them regardless of this limit.
 //!
 //! A client may open streams at any rate. In a large namespace, it takes milliseconds to find the streams that can be
 //! admitted and to encode the table for them, and other namespaces wait meanwhile. So admission runs in batches, and
@@ -34,8 +34,7 @@ impl AdmissionThrottle {
         true
     }
 
-    /// When to retry a denied pass. `None` if no pass was denied since the last one, so that another would have the
-    /// same result.
+    /// When to retry a denied pass. `None` if no pass was denied since the last one that ran.
     pub fn due(&self) -> Option<Moment> {
         self.next.filter(|_| self.is_awaited)
     }

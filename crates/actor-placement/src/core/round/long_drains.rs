@@ -96,8 +96,8 @@ impl Dissemination {
         running
     }
 
-    /// Begins a long drain for a stream that has missed the timeout of a phase. Returns false if there is nothing to
-    /// wait for, or if waiting is turned off. Otherwise the caller must start the round again.
+    /// Begins a long drain for a stream that has missed the timeout of a phase. Returns false if its host runs no
+    /// actors or is a 1.16 sidecar, or if the drain limit is zero. Otherwise the caller must start the round again.
     pub(in crate::core) fn begin_long_drain(&mut self, now: Moment, id: StreamId, out: &mut Vec<Command>) -> bool {
         let Some(drain) = self.drain_of(id).filter(|_| !self.settings.drain_limit.is_zero()) else { return false };
         let host = self.streams[&id].host.name.clone();
@@ -112,7 +112,7 @@ impl Dissemination {
         true
     }
 
-    /// Records that a stream has acknowledged the UPDATE with the current table, and so runs no calls by an earlier one.
+    /// Records that a stream has acknowledged the UPDATE with the current table, so it runs no calls by an earlier one.
     pub(in crate::core) fn drained(&mut self, now: Moment, id: StreamId) {
         let Some(stream) = self.streams.get_mut(&id).filter(|s| !matches!(s.installed, Installed::Nothing)) else {
             return;
@@ -124,8 +124,8 @@ impl Dissemination {
         }
     }
 
-    /// Ends the streams of hosts that have drained for longer than the limit. A host that has lost its stream counts
-    /// as draining until its hold ends.
+    /// Ends the streams of hosts that have drained for longer than the limit. A host that has lost its stream counts as
+    /// draining for as long as it is held, that is, kept in the table without a stream.
     pub(in crate::core) fn expire_long_drains(&mut self, now: Moment, out: &mut Vec<Command>) {
         let (limit, version) = (self.settings.drain_limit, self.version);
         for host in self.draining_hosts.expire(now) {

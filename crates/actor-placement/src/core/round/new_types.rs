@@ -1,9 +1,10 @@
 //! Lets the first calls of a new actor type wait for their table instead of failing
 //! (docs/compatibility/placement.md#a-hosts-first-calls).
 //!
-//! An app often starts a workflow a few milliseconds after its worker has registered the actor types. If daprd 1.18 has no
-//! table for them by then, that call delays the round by 2 s. The table must first be committed by Raft. The names of the
-//! types need not be, because they give no actor an owner, so they are sent right after the round's LOCK.
+//! An app often starts a workflow a few milliseconds after its worker has registered the actor types. If daprd 1.18 has
+//! no table for them by then, that call delays the *round* (LOCK, UPDATE, UNLOCK) that sends the table by 2 s. The
+//! table must first be committed by Raft. The names of the types need not be, because they give no actor an owner, so
+//! they are sent right after the round's LOCK.
 
 use std::collections::BTreeSet;
 
@@ -35,9 +36,9 @@ impl Dissemination {
         self.send(streams, Order::NewTypes { version, table, types }, out);
     }
 
-    /// Whether this member of the round may be daprd 1.18, has no blocked types, uses the current table, and runs no actors
-    /// by it or by an earlier one. For any other sidecar, a new leader could mistake the acknowledgement of the types for
-    /// the end of its drain.
+    /// Whether this member of the round may be daprd 1.18, has no types left blocked by an earlier stream, uses the
+    /// current table, and runs no actors by it or by an earlier one. For any other sidecar, a new leader could mistake
+    /// the acknowledgement of the types for the end of its drain.
     fn is_new_host(&self, stream: &Stream) -> bool {
         let name = &stream.host.name;
         stream.in_round

@@ -31,8 +31,8 @@ impl Pacing {
         !self.window.is_zero()
     }
 
-    /// Delays the first round until `until`, unless it skips the window. With `--disseminate-coalesce-window`, `until` is
-    /// ignored.
+    /// Delays the first round until `until`, unless it skips the window. With `--disseminate-coalesce-window`, `until`
+    /// is ignored.
     pub fn gather(&mut self, until: Option<Moment>) {
         self.window_end = until.filter(|_| !self.has_window());
     }

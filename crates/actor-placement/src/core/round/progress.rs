@@ -26,8 +26,8 @@ use crate::core::table::records::HostChange;
 use crate::core::table::versions::Header;
 
 impl Dissemination {
-    /// Acts on expired deadlines. Only [`Event::Tick`](crate::core::Event::Tick) does this, so that acknowledgements that
-    /// arrived in time are read first.
+    /// Acts on expired deadlines. Only [`Event::Tick`](crate::core::Event::Tick) does this, so that acknowledgements
+    /// that arrived in time are read first.
     pub(in crate::core) fn expire(&mut self, now: Moment, out: &mut Vec<Command>) {
         self.expire_holds(now);
         self.expire_long_drains(now, out);
@@ -407,9 +407,9 @@ impl Dissemination {
         }
     }
 
-    /// Handles the streams that have timed out. Those whose hosts may still run actors begin a long drain, and the round
-    /// starts again. The others are ended, and the round continues without them. Abandons the round if Raft's commit
-    /// has timed out.
+    /// Handles the streams that have timed out. Those whose hosts may still run actors begin a long drain, and the
+    /// round starts again, unless they are 1.16 sidecars or the drain limit is zero. The others are ended, and the
+    /// round continues without them. Abandons the round if Raft's commit has timed out.
     fn expire_limits(&mut self, now: Moment, out: &mut Vec<Command>) {
         if self.round.phase == Phase::Idle {
             return;

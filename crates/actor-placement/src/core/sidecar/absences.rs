@@ -32,7 +32,7 @@ pub struct Absence<'a> {
     pub time: Duration,
     /// Whether the sidecar has left the table, and a connected host in the table has one of its actor types.
     pub actors_moved: bool,
-    /// Whether the sidecar had a lease, and so has stopped its actors by itself.
+    /// Whether the sidecar had a lease, and so stops its actors by itself once that expires.
     pub was_leased: bool,
 }
 

@@ -18,7 +18,8 @@ impl Dissemination {
     /// necessary.
     ///
     /// A ring stream ends all rendezvous streams. A rendezvous stream is refused in a ring namespace, unless that
-    /// namespace is empty and either new or forgotten.
+    /// namespace has no streams and no hosts, and either has never had a table or has been empty for
+    /// `Settings::forget`.
     pub(in crate::core) fn negotiate(
         &mut self,
         now: Moment,

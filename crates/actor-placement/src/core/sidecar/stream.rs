@@ -75,8 +75,8 @@ pub(in crate::core) struct Stream {
     pub early_acks: u32,
 }
 
-/// Whether a sidecar may be daprd 1.18, which blocks single actor types. Without mTLS, 1.18 counts as 1.17. A client without
-/// API level is a test client of upstream, and expects what upstream sends.
+/// Whether a sidecar may be daprd 1.18, which blocks single actor types. Without mTLS, 1.18 counts as 1.17. A client
+/// without API level is a test client of upstream, and expects what upstream sends.
 pub(in crate::core) fn may_be_v118(host: &Host, sidecar_version: SidecarVersion) -> bool {
     matches!(sidecar_version, SidecarVersion::V117 | SidecarVersion::V118) && host.api_level > 0
 }

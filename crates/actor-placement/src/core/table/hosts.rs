@@ -2,7 +2,8 @@
 //! difference from the current table.
 //!
 //! A *held* host has lost its stream, but stays in the table for a while because it may still run actors. A *queued*
-//! stream waits to be admitted to the rounds that send tables.
+//! stream waits to be admitted to the rounds that send tables. A host with a *long drain* has missed a timeout of a
+//! round, and keeps its actors until its calls have ended.
 
 use std::cell::LazyCell;
 use std::collections::BTreeSet;
@@ -90,8 +91,8 @@ impl Dissemination {
         entities.dedup();
         let Some(stream) = self.streams.get(&id).filter(|stream| stream.host.entities != entities) else { return };
         let (name, admitted) = (stream.host.name.clone(), stream.stage == Stage::Admitted);
-        // daprd subscribes to the reminders of the types that it hosts at the moment of an UNLOCK. If it gets types back
-        // after its last UNLOCK, it needs another round, even if the table never lost them.
+        // daprd subscribes to the reminders of the types that it hosts at the moment of an UNLOCK. If it gets types
+        // back after its last UNLOCK, it needs another round, even if the table never lost them.
         let needs_unlock = admitted
             && stream.locked.is_none()
             && stream.sidecar_version.is_sidecar()
@@ -157,7 +158,7 @@ impl Dissemination {
         self.unlocks.deferred().next().is_none()
     }
 
-    /// Whether this host has reported an actor type that it cannot get while another host is held.
+    /// Whether this host has reported an actor type that it cannot get yet, because a held host has that type.
     pub(in crate::core) fn waits_for_hold(&self, name: &Arc<str>) -> bool {
         !self.holds.is_empty()
             && self.desired(name, true).is_some_and(|wanted| self.holds.forbids(&wanted, self.tables.host(name)))

@@ -127,8 +127,8 @@ impl Tables {
         self.before = None;
     }
 
-    /// Removes from the entry `wanted` each frozen actor type that the host lacks in the current table, or in a known
-    /// earlier one that hosts may still use. `None` if no type remains.
+    /// Removes from the entry `wanted` each actor type that `is_frozen` selects and that the host lacks in the current
+    /// table, or in a known earlier one that hosts may still use. `None` if no type remains.
     pub fn narrowed(&self, name: &Arc<str>, mut wanted: Entry, is_frozen: impl Fn(&Arc<str>) -> bool) -> Option<Entry> {
         let in_use = [&self.table.hosts].into_iter().chain(&self.before);
         let gained = in_use.flat_map(|hosts| wanted.gained_over(hosts.get(name).map(AsRef::as_ref)));
