@@ -126,6 +126,8 @@ impl Gate {
         history
     }
 
+    /// Whether the evicted pod's controller has all its pods ready. Also true if the controller is gone, may not be
+    /// read, or is of an unknown kind.
     async fn is_replaced(&self, Eviction { namespace, controller: owner, .. }: &Eviction) -> Result<bool, ApiError> {
         let Some(controller) = self.cluster.controller(namespace, owner).await? else { return Ok(true) };
         Ok(self.cluster.replicas(namespace, owner, Some(&controller), &|_| false).await?.are_ready())

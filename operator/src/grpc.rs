@@ -51,6 +51,7 @@ pub struct Api {
     store: Arc<ResourceStore>,
     pods: PodReader,
     watched: Arc<BTreeSet<Namespace>>,
+    /// The number that the next connection gets.
     connections: AtomicU64,
 }
 

@@ -1,4 +1,5 @@
 //! Shares the ledgers of all namespaces with the other replicas, through one ConfigMap with a key for each namespace.
+//! A *ledger* records the last change of each resource, and for a Component whether a canary has survived it.
 //!
 //! The chart creates the ConfigMap. Without it, as with upstream's chart, each replica knows only what it has seen.
 
@@ -22,13 +23,14 @@ use crate::eviction::cluster::{ApiError, call, if_allowed};
 use crate::resource_store::ResourceStore;
 
 const CONFIG_MAP: &str = "dapr-operator-ledger";
-/// The key that shows that the ledgers are kept, with the number of their format. No namespace can have this name.
+/// A key and its value, the format's version. Every write sets it, so it shows that an operator has saved the ledgers.
+/// No namespace can have this name.
 const FORMAT: (&str, &str) = ("ledger.format", "1");
 /// Attempts at the first read, [`PAUSE`] apart, before the operator starts without the ledgers.
 const ATTEMPTS: usize = 8;
 /// Shortest time between two writes.
 const PAUSE: Duration = Duration::from_millis(250);
-/// Each write stores the whole ConfigMap again, so a large one is written less often.
+/// The time between writes grows by `PAUSE` for each this many bytes, because each write stores the whole ConfigMap.
 const BYTES_PER_PAUSE: usize = 32 << 10;
 /// Delay after a failed write.
 const RETRY: Duration = Duration::from_secs(5);
@@ -113,7 +115,7 @@ impl Ledgers {
         informer.run(|object: &Object<'_>| serde_json::from_str(object.json().get()).ok(), on_event, stop).await;
     }
 
-    /// Passes the changed ledgers to their namespaces.
+    /// Merges each ledger that has changed in the ConfigMap into the store's ledger of that namespace.
     fn merge(&self, found: ConfigMap) {
         let new = Saved { version: found.metadata.resource_version, texts: found.data.unwrap_or_default() };
         let mut saved = self.saved.lock();
@@ -127,7 +129,8 @@ impl Ledgers {
     }
 
     async fn keep_saved(&self) {
-        // Once the ConfigMap has its format, an object without a record counts as new. So all must be noted by then.
+        // A replica that finds the key `FORMAT` at its start treats a Component without a record as new. So the first
+        // write waits until the existing objects are listed, and thereby recorded.
         self.store.wait_for_cache_sync().await;
         self.store.unsaved.add(&self.namespace);
         loop {
@@ -149,7 +152,8 @@ impl Ledgers {
         }
     }
 
-    /// Writes the ledgers of these namespaces, unless the ConfigMap has changed meanwhile. Returns its size.
+    /// Writes the ledgers of these namespaces, and returns the bytes of all ledgers. Fails with a conflict if the
+    /// ConfigMap has changed since it was last seen.
     async fn save(&self, namespaces: &BTreeSet<Namespace>) -> Result<usize, ApiError> {
         let saved = self.saved.lock().clone();
         let mut texts = saved.texts.clone();

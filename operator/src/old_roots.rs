@@ -142,7 +142,8 @@ impl OldRoots {
     }
 
     /// Fails unless a ready injector has the current roots, so that new pods would get them. The CA bundle of its
-    /// webhook shows that, because the injector writes the same anchors there that it gives to sidecars.
+    /// webhook shows that, because the injector writes the same anchors there that it gives to sidecars. So this
+    /// also fails if the operator may not read the webhook's configuration.
     async fn check_injector(&self, roots: &Roots) -> Result<(), Obstacle> {
         let webhook = self.gate.cluster.injector().await?.ok_or(Obstacle::NoInjector)?;
         let has_roots = webhook.client_config.ca_bundle.is_some_and(|pem| covers(&pem.0, roots.anchors.as_bytes()));

@@ -354,7 +354,8 @@ impl ResourceStore {
     }
 
     /// Returns the objects of `kind` that the caller gets. Blocks, for at most 30 s, until the kind's first list has
-    /// arrived, and the objects' Secrets are fetched.
+    /// arrived, and the objects' Secrets are fetched. If it fails with `OnTrial` or `Unresolved`, the objects that can
+    /// be served are sent as events instead, except for Configurations, HTTPEndpoints and Resiliencies.
     pub async fn list(
         &self,
         kind: ApiKind,

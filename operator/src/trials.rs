@@ -1,4 +1,6 @@
-//! The task that gives the trials of Components their time, and reads the pods of their canaries.
+//! The task that drives the *trials*, in which one sidecar, the canary, gets a changed Component before the others. It
+//! checks periodically whether a change has passed, and reads a canary's pod to learn whether its sidecar has exited or
+//! ignores the change.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -27,7 +29,7 @@ pub async fn run(store: Arc<ResourceStore>, pods: PodReader, stop: CancellationT
                 for (id, connection) in canaries {
                     let app = AppIdentity { namespace: namespace.clone(), app_id: id.app_id };
                     let (store, pods) = (Arc::clone(&store), pods.clone());
-                    // After a failure, the index asks again.
+                    // If the read fails, a later `take_canaries` returns this canary again.
                     reads.spawn(async move {
                         if let Ok(pods) = pods.any_of_app(&app).await {
                             store.change(&app.namespace, |index, now| index.observe_canary(connection, &pods, now));

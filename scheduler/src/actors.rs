@@ -55,6 +55,7 @@ pub struct Surroundings {
     pub peers: Credentials,
     /// Address of this replica for sidecars.
     pub address: Arc<str>,
+    /// The list of the scheduler's replicas, not of actor hosts.
     pub hosts: watch::Receiver<HostList>,
 }
 

@@ -119,8 +119,8 @@ impl Conditions {
     /// Asks API discovery which kinds have a status subresource, and schedules a review of all namespaces if that has
     /// changed. If discovery fails, the previous result stays.
     ///
-    /// Discovery cannot be watched, but a change of a CRD ends all watches of its kind. So discovery is asked again only
-    /// after one of these watches has been reopened, which also happens every five minutes.
+    /// Discovery cannot be watched, but a change of a CRD ends all watches of its kind. So discovery is asked again
+    /// only after one of these watches has been reopened, which also happens every five minutes.
     async fn discover(&mut self) {
         let informers = self.store.metrics.informers();
         let requests = ApiKind::ALL.into_iter().map(|kind| informers.requests(kind.name())).sum();

@@ -39,7 +39,7 @@ use crate::pod_reader::NOT_ENDED;
 /// Timeout of one call to the API server.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a Service must be unclaimed before it is deleted. The delay allows for a change that is applied in two
-/// steps.
+/// steps. It starts again as long as the Service selects a pod of its app.
 const ORPHANED_FOR: Duration = Duration::from_secs(30);
 
 #[derive(Debug, thiserror::Error)]

@@ -113,7 +113,8 @@ impl Advisor {
     }
 
     /// Returns warnings about the Secrets that the resource refers to and that do not exist. Only the first few are
-    /// looked up, only their metadata is fetched, and a Secret that the operator may not read gets no warning.
+    /// looked up, only their metadata is fetched, and a Secret that the operator may not read gets no warning. None
+    /// is looked up until the operator has listed the namespace's Components.
     ///
     /// The resource is parsed again after the lookups, so that a waiting request holds only its unparsed body in
     /// memory.

@@ -1,7 +1,8 @@
 //! Keeps the namespace and the CA bundle of the conversion webhook in the Subscription CRD up to date.
 //!
-//! The CRD is checked whenever the trust anchors change, and normally every 1.5 s, which needs a request only if a watch
-//! has reported a change or cannot be opened. `helm upgrade` and other tools overwrite it, and until it is repaired, Subscriptions cannot be converted between their API versions.
+//! `helm upgrade` and other tools overwrite the CRD, and until it is repaired, Subscriptions cannot be converted
+//! between their API versions. So it is checked whenever the trust anchors change, and normally every 1.5 s. A check
+//! needs a request only if a watch has reported a change or cannot be opened.
 //! [`crate::core::conversion::crd_claim`] decides whether to write. A CRD that is missing or cannot be changed is
 //! reported once, and checked again with backoff. It does not keep the operator from becoming ready.
 

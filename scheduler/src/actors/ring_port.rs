@@ -90,7 +90,8 @@ impl grpc_server::Service for RingService {
 
     /// Refuses sidecars that support the scheduler's own protocol, unless their namespace already uses the ring. A 1.19
     /// sidecar switches to that protocol only if it cannot connect here. If it were admitted, it would move its whole
-    /// namespace to the ring.
+    /// namespace to the ring. So a sidecar without a job stream here, whose release is unknown, is refused too, until
+    /// it has kept trying for some seconds while `WatchHosts` names an address for the scheduler's own protocol.
     fn admits(&self, peer: &Peer) -> bool {
         let (hosts, id) = (self.hosts.borrow().clone(), peer.id().ok());
         let namespace = id.as_ref().map(|id| id.namespace().as_str());

@@ -125,7 +125,7 @@ impl Sidecars {
     }
 
     /// Whether to treat this peer as a sidecar before 1.19, which needs the ring protocol. That is so if its job
-    /// streams say so, or if it has none here and keeps connecting although the lists tell sidecars to use the
+    /// streams say so, or if it has none here and keeps connecting although `WatchHosts` tells sidecars to use the
     /// scheduler's own protocol (`is_advertised`). It is always so for a peer without an identity, because those cannot
     /// be told apart.
     pub(super) fn needs_ring(&self, peer: &Peer, is_advertised: bool) -> bool {

@@ -15,7 +15,7 @@ pub const CHUNK: usize = 512 << 10;
 /// How long the receiver of a backup waits for the next chunk, and the leader for a client to read one. A stalled
 /// backup keeps obsolete files on the leader's volume.
 pub const STALL_TIMEOUT: Duration = Duration::from_mins(1);
-/// Interval at which a blocked write calls its guard.
+/// Interval at which a blocked write repeats the check that was passed to `ChunkWriter::guarded`.
 const GUARD_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A blocking writer that sends each write as one chunk of at most [`CHUNK`] bytes, and returns once the stream has

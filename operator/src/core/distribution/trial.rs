@@ -1,8 +1,8 @@
 //! The *trial* of a new or changed Component. daprd exits if such a Component does not start, so the change goes to one
 //! [`Canary`] first, and the other running sidecars keep what they have until it has *passed*.
 //!
-//! A starting sidecar always gets the newest version, and passes it too if it lives on. Sidecars are told apart by
-//! their connections here, because several may share an address.
+//! A starting sidecar always gets the newest version. The change also passes if such a sidecar loads it and keeps
+//! running. Sidecars are identified by the number of their connection here, because several may share an address.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -32,10 +32,11 @@ pub enum Running {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Stage {
-    /// No fitting sidecar is connected.
+    /// There is no canary, because no connected sidecar would initialize the new version if it got it.
     Waiting,
     Trying(Canary),
-    /// A canary of this replica or another has exited. Contains the message for the Component's author.
+    /// The change is withheld from running sidecars, because a canary of this replica or another has exited. Contains
+    /// the message for the Component's author.
     Held(Arc<str>),
 }
 
@@ -71,7 +72,7 @@ impl Trial {
         }
     }
 
-    /// Whether the apps that had the former version get nothing new but other scopes.
+    /// Whether the former version is known, and has the same *settings* as the newest one: its `spec` and `auth`.
     fn has_former_settings(&self) -> bool {
         self.former.as_ref().is_some_and(|(_, former)| former.settings == self.startup.settings)
     }
@@ -112,7 +113,7 @@ impl Trial {
         }
     }
 
-    /// The message about the `exit` of the canary in `pod`. It has also got changes of the `others` Components.
+    /// The message about the `exit` of the canary in `pod`. `others` names the other Components that it was trying.
     pub fn failure(&self, pod: &str, exit: &str, others: &[&str]) -> String {
         let (change, undo) = match self.former_revision.as_ref().map(|former| self.revision.since(former)) {
             Some(Difference::Created) => ("this new Component".into(), "delete it"),

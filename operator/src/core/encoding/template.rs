@@ -30,7 +30,7 @@ pub enum AbsentKey {
     KeepsValue,
     /// The value becomes `null`.
     MakesNull,
-    /// The object cannot be served.
+    /// The object cannot be served. That also holds if the value is missing for any other reason, or no key is named.
     Refuses,
 }
 

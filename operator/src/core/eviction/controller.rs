@@ -1,5 +1,6 @@
 //! Inspects the controller of a pod, such as its ReplicaSet, to predict what would replace the pod after an eviction.
-//! Anything that would make the eviction harmful or useless is a [`Hazard`] (docs/internals/operator.md#exemptions-from-eviction).
+//! Anything that would make the eviction harmful or useless is a [`Hazard`]
+//! (docs/internals/operator.md#exemptions-from-eviction).
 
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};

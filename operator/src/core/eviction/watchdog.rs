@@ -2,8 +2,8 @@
 //!
 //! A pod is evicted only if its replacement would get a sidecar: `dapr.io/enabled` is `true` (in any letter case), its
 //! app id is valid, the injector's webhook selects it, and its controller is of a kind that the injector serves in
-//! every cluster. If replacements keep coming without a sidecar nevertheless, the [gate](crate::eviction) stops the
-//! evictions.
+//! every cluster. If replacements keep coming without a sidecar nevertheless, the [gate](crate::eviction), which
+//! checks every eviction by the operator, stops evicting that controller's pods.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -100,6 +100,7 @@ pub fn has_sidecar(pod: &Pod) -> bool {
     spec.containers.iter().chain(native).any(|container| container.name == "daprd")
 }
 
+/// Whether the first of `deployments` has a ready replica. The others are ignored.
 pub fn is_injector_ready(deployments: &[Deployment]) -> bool {
     deployments
         .first()

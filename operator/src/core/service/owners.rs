@@ -200,7 +200,8 @@ pub enum Action {
     Keep,
     Create(Value),
     Replace(Value),
-    /// No workload claims the Service. The caller deletes it once a fresh read of this owner confirms that.
+    /// No workload claims the Service. The caller deletes it after a delay, if a fresh read of this owner confirms
+    /// that, and the Service selects no pod of its app.
     Orphaned(Owner),
 }
 
