@@ -224,7 +224,7 @@ impl Hub {
     }
 
     /// The periodic check of the disk, leadership, connections, streams, due jobs, list of replicas and metrics. It
-    /// also lets the writer retry after a failure, and wakes the callers that wait for a drain or a withdrawal.
+    /// also lets the writer retry after a failure, and wakes the callers that wait for a phase of the shutdown.
     fn check(&mut self) -> Result<(), DiskError> {
         self.parts.replica.machine.with(|state| state.jobs().check())?;
         self.check_leadership();

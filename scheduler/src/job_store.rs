@@ -216,7 +216,8 @@ impl JobStore {
         Ok(())
     }
 
-    /// Writes all records or none, and returns the result of each. Refuses new jobs if a size limit is exceeded.
+    /// Writes the records in one log entry, and returns the result of each: a `Put` may fail alone because its job
+    /// exists. Refuses all records if a new job exceeds a size limit or quota. New jobs skip a long backlog of ticks.
     ///
     /// The content of large jobs is written first, in parts that are interleaved with the records of other requests.
     pub async fn write(&self, mut records: Vec<JobRecord>) -> Result<Vec<ApplyResult>, Refusal> {

@@ -56,7 +56,7 @@ pub trait JobTable: Send + Sync + 'static {
         deleted: impl FnMut(Arc<Job>) + Send,
     ) -> impl Future<Output = Result<(), status::Refusal>> + Send;
 
-    /// Writes all records or none, and returns the result of each.
+    /// Writes the records in one log entry, and returns the result of each.
     fn write(&self, records: Vec<JobRecord>) -> impl Future<Output = Result<Vec<ApplyResult>, status::Refusal>> + Send;
 }
 

@@ -116,7 +116,7 @@ pub struct Scheduler {
 }
 
 /// Runs the scheduler until a signal arrives or a task fails. If the store has failed or is being repaired, the process
-/// restarts in place instead of returning.
+/// restarts in place instead of returning, unless a signal has asked it to stop.
 pub async fn run(config: Config) -> Result<(), BoxError> {
     tracing::info!("Starting Dapr Scheduler Service -- version {} -- commit {}", runtime::VERSION, runtime::commit());
     runtime::refuse_root(config.root_allowed)?;
@@ -142,8 +142,8 @@ pub async fn run(config: Config) -> Result<(), BoxError> {
     let Some(restart) = restart_after(&error, &faults).filter(|_| !is_stopped.load(Ordering::Relaxed)) else {
         return Err(error.into());
     };
-    // A process that could not open its store ran on a placeholder, so the index from the process before it still
-    // holds.
+    // `synced` is the index of the last log entry on disk. A process that ran on a placeholder instead of its store has
+    // written none, so it passes on the index that it was started with.
     let synced = if origin == Origin::StandIn { synced_before } else { node.synced() };
     Err(format!("cannot restart the process ({restart}): {}", restart.exec(synced)).into())
 }

@@ -9,8 +9,8 @@ use scheduler::backup::Command;
 const COMMANDS: &str = "`scheduler backup` and `scheduler restore` save and restore all jobs, and `scheduler repair` \
     repairs the store of a replica. Each has its own --help.";
 
-/// The default number of worker threads. A job passes through many tasks, and tokio would wake a second worker at most of
-/// these steps, which costs more CPU time and latency than its help saves.
+/// The default number of worker threads. A job passes through many tasks, and tokio would wake a second worker at most
+/// of these steps, which costs more CPU time and latency than its help saves.
 const WORKER_THREADS: usize = 1;
 /// The default number of threads for the TLS handshakes of sidecars.
 const HANDSHAKE_THREADS: usize = 2;

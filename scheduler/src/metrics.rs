@@ -169,6 +169,7 @@ impl Metrics {
         }
     }
 
+    /// Sets the leader gauges, and clears the metrics of concurrency limits and of jobs without a sidecar.
     pub fn set_leader(&self, leads: bool) {
         self.leader.set(leads.into());
         self.etcd.set_leader(leads);

@@ -44,7 +44,7 @@ impl Replica {
         self.node.compute(run).await
     }
 
-    /// Whether this replica leads, and has applied all entries of earlier leaders.
+    /// Whether this replica leads with a valid leader lease, and has applied all entries of earlier leaders.
     pub fn leads(&self) -> bool {
         matches!(*self.node.leadership().borrow(), Leadership::Leading { .. }) && self.node.leads_until().is_some()
     }

@@ -86,8 +86,8 @@ fn count_jobs(backups: &[PathBuf]) -> Vec<Option<u64>> {
     backups.iter().map(|path| super::file::verify(File::open(path).ok()?).ok()).collect()
 }
 
-/// Deletes dated backups in the folder of `new`, until `keep` are left. `new` itself is always kept, even if a wrong
-/// clock made its name sort earlier.
+/// Deletes dated backups in the folder of `new`, until `keep` are left: the newest, and some from just before most jobs
+/// were lost. `new` itself is always kept, even if a wrong clock made its name sort earlier.
 pub fn prune(new: &Path, keep: NonZeroUsize) -> io::Result<()> {
     let mut backups = all_dated(folder_of(new))?;
     if backups.len() <= keep.get() {

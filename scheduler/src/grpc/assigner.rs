@@ -26,8 +26,8 @@ pub(super) struct CountedStream {
     sidecar: u64,
 }
 
-/// A hash of the peer's IP address and identity, which is the same for all connections of a sidecar. Pods of one app that
-/// share an address, as behind a proxy, count as one sidecar.
+/// A hash of the peer's IP address and identity, which is the same for all connections of a sidecar. Pods of one app
+/// that share an address, as behind a proxy, count as one sidecar.
 fn key(peer: Option<&Peer>) -> u64 {
     let Some(peer) = peer else { return 0 };
     let id = peer.id().map(|id| id.to_string()).unwrap_or_default();

@@ -34,7 +34,9 @@ impl LeaderService {
         ForwardingServer::new(Self(jobs))
     }
 
-    /// Validates and stores a job. Nothing changes if a request with the same `id` has stored it recently.
+    /// Validates and stores a job. Nothing changes if a request with the same `id` has stored it recently. Without
+    /// `overwrite` it fails if the job exists, with two exceptions: a job that is kept only for retries that upstream
+    /// would not make is replaced, and a likely retry of the call that stored the job succeeds.
     pub async fn schedule(&self, id: Option<RequestId>, request: ScheduleJobRequest) -> Result<(), Status> {
         let now = self.0.now();
         let existing = if request.overwrite { Existing::Replace } else { Existing::Keep };

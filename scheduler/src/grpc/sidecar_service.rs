@@ -66,7 +66,7 @@ impl SidecarService {
         Self { sidecars, ..self }
     }
 
-    /// With an `assigner`, each sidecar's list names one replica instead of all.
+    /// With an `assigner`, `WatchHosts` gives each sidecar one replica for its jobs instead of all.
     #[must_use]
     pub fn with_assigner(self, assigner: Option<Assigner>) -> Self {
         Self { assigner, ..self }

@@ -44,8 +44,8 @@ pub struct Write {
     pub namespace: Arc<str>,
     /// The jobs that the records store, which must be checked against the quotas.
     pub jobs: Vec<Arc<Spec>>,
-    /// Whether the write may be delayed briefly to share an entry with others. That is so if it only records the last
-    /// result of a job.
+    /// Whether the write may be delayed briefly to share an entry with others. That is so if its only record is a
+    /// `Settle` that deletes a finished job.
     pub may_wait: bool,
     /// Receives the result of each record. `None` for records that the leader makes itself, such as delivery results.
     pub reply: Option<oneshot::Sender<Result<Vec<ApplyResult>, Refusal>>>,

@@ -235,8 +235,8 @@ impl Hub {
         self.followers.survey(uptime.as_millis().try_into().unwrap_or(u64::MAX));
     }
 
-    /// Handles a follower's message that it has reported all its streams. The report counts only once its clock is known
-    /// too.
+    /// Handles a follower's message that it has reported all its streams. The report counts only once the follower has
+    /// also answered a survey of its clock, so one is sent at once.
     fn follower_announced(&mut self, replica: u64) {
         let Some(leader) = &mut self.leader else { return };
         leader.announced.insert(replica);

@@ -22,7 +22,7 @@ use crate::storage::replicated_state::ApplyResult;
 const MAX_WAITING: u64 = 256 << 20;
 /// Size in bytes at which an entry is closed, because all other writes have to wait while it is replicated.
 const ENTRY_SIZE: usize = PART;
-/// How long the last result of a job may wait to share an entry with other records. Otherwise the next step of a
+/// How long the result that finishes a job may wait to share an entry with other records. Otherwise the next step of a
 /// workflow would have to wait for the entry with the result of the previous step.
 const LINGER: Duration = Duration::from_millis(10);
 /// Once this many writes are queued, the next entry is proposed without further delay.
@@ -176,7 +176,7 @@ impl Writer {
         }
     }
 
-    /// Handles a proposal that was not committed, or whose fate is unknown. Callers get a refusal, and the leader's own
+    /// Handles a proposal that was not committed, or whose fate is unknown. Callers get an error, and the leader's own
     /// records are queued again.
     pub fn failed(&mut self, proposal: ProposalId, error: &NotReplicated) {
         let Some((_, writes)) = self.in_flight.take_if(|(own, _)| *own == proposal) else { return };

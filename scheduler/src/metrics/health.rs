@@ -20,7 +20,7 @@ pub struct HealthMetrics {
     pub last_repair: Gauge,
     size: Gauge,
     used: Gauge,
-    /// 1 while the volume has too little free space for new jobs.
+    /// 1 while the volume has so little free space that some or all new jobs are refused.
     short: Gauge,
     clock_offset: Gauge,
 }

@@ -23,8 +23,8 @@ use crate::replica::clock;
 use crate::storage::ballast;
 use crate::storage::paths::{folder_of, former_name};
 
-/// No repair starts automatically after this many within an hour, including those that a user asked for. A disk that
-/// needs more needs a person to look at it.
+/// After this many repairs within an hour, no further one starts automatically. Repairs that a user asked for count
+/// too, but are never refused by this limit. A disk that needs more needs a person to look at it.
 const MAX_REPAIRS: usize = 3;
 const REPAIRS: &str = "repairs";
 const KEEP: &str = "keep";

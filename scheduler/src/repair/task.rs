@@ -44,6 +44,7 @@ const OBSTACLE_TIMEOUT: Duration = Duration::from_secs(15);
 pub struct RepairTask {
     pub replica: Replica,
     pub store: Store,
+    /// `StandIn` means that the store is *closed*: this process has not opened it, and runs on a placeholder.
     pub origin: Origin,
     /// Why this process was restarted, if it was.
     pub restart: Restart,
@@ -165,6 +166,7 @@ impl RepairTask {
         Ok((may_work && self.replica.node.health() == health).then_some(Restart::Plain))
     }
 
+    /// The delay after which the process restarts to open its store again. `None` if it does not.
     fn reopens_after(&self, health: StoreHealth) -> Option<Duration> {
         match (health, &self.restart) {
             // This also applies to a store that is still open, because its components do not recover from an I/O error.
@@ -322,8 +324,8 @@ impl RepairTask {
 }
 
 impl Command {
-    /// Takes new reports. For a replica that does not answer, keeps the last one if it was closed or waiting then, and
-    /// had reported its data or a transient fault.
+    /// Takes new reports. For a replica that does not answer, keeps its last report if that has the role `Closed` or
+    /// `Waits`, and either says what the store holds or names a fault that may be transient.
     fn hear(&mut self, mut reports: Vec<Report>) {
         for silent in reports.iter_mut().filter(|report| report.role == Role::Silent) {
             let is_its_last =

@@ -29,6 +29,7 @@ fn simulated() -> Option<Now> {
     Some(Now { clock: epoch + uptime, uptime })
 }
 
+/// The uptime and the raw wall clock. For the time by which jobs are scheduled, use `Clock::read`.
 pub fn read() -> Now {
     simulated().unwrap_or_else(|| Now { clock: now(), uptime: START.elapsed() })
 }

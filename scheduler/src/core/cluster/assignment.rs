@@ -1,11 +1,11 @@
 //! Chooses the replica that a sidecar uses for its jobs, with `--one-replica-per-sidecar`.
 //!
-//! Each sidecar ranks the listed replicas by rendezvous hashing, so every replica is the first choice of an equal share.
-//! All replicas compute the same ranks, and need not agree on anything else.
+//! Each sidecar ranks the listed replicas by rendezvous hashing, so every replica is the first choice of an equal share
+//! of the sidecars. All replicas compute the same ranks, and need not agree on anything else.
 //!
-//! The *sender* is the replica that sends a sidecar its lists of replicas. If the sidecar used the sender for jobs too,
-//! one node failure would end both, and no replica could tell the sidecar where to fail over to. So it gets its second
-//! choice if the sender is its first.
+//! The *sender* is the replica that serves a sidecar's `WatchHosts` stream, which lists the replicas. If the sidecar
+//! used the sender for jobs too, one node failure would end both, and no replica could tell the sidecar where to fail
+//! over to. So it gets its second choice if the sender is its first, unless its job streams are already there.
 
 use std::sync::Arc;
 
@@ -34,8 +34,8 @@ impl Assignment {
 
     /// Returns the address of the sidecar's replica among `replicas`, or `None` if there are none.
     ///
-    /// A move cancels the sidecar's running jobs. So it moves only if its replica has left the list, or if a replica that
-    /// has joined is its first choice.
+    /// A move cancels the sidecar's running jobs. So it moves only if its replica has left the list, or if a replica
+    /// that has joined is its first choice and is not the `avoided` one.
     pub fn update(&mut self, replicas: &Addresses) -> Option<&Arc<str>> {
         let rank = |address: &Arc<str>| xxh64(address.as_bytes(), self.sidecar);
         let top_rank = replicas.keys().map(rank).max()?;

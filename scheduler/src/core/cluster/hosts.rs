@@ -149,7 +149,7 @@ impl Hosts {
     }
 
     /// Updates the list from the replicas that are connected now. Returns the list if it has changed. Changes are held
-    /// back while a replica is in its grace period, and the list never becomes empty.
+    /// back while a replica is in its grace period, unless one has withdrawn. The list never becomes empty.
     pub fn update(
         &mut self,
         present: impl IntoIterator<Item = (Arc<str>, Listed)>,

@@ -1,9 +1,9 @@
 //! Decides when the jobs of a namespace that does not exist are deleted.
 //!
-//! Jobs are deleted at once if this process saw their namespace being deleted, and otherwise after seven days. A
-//! namespace that was never seen may still be created: jobs are restored into a new cluster before their apps are. It
-//! may also belong to sidecars outside of the cluster, so the seven days start again whenever one of them is connected.
-//! Each process counts the days for itself, in memory.
+//! Jobs are deleted at once if this process saw their namespace being deleted within the last ten minutes, and
+//! otherwise after seven days. A namespace that was never seen may still be created: jobs are restored into a new
+//! cluster before their apps are. It may also belong to sidecars outside of the cluster, so the seven days start again
+//! whenever one of them is connected. Each process counts the days for itself, in memory.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

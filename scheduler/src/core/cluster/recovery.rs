@@ -41,9 +41,9 @@ pub enum Step {
     Hindered(String),
     /// Fail at once with this reason.
     Refuse(String),
-    /// Discard the store, and get the jobs from the leader.
+    /// Have the leader remove this replica, set the store aside, and get the jobs from the leader.
     Rejoin,
-    /// Close the store, so that it can be salvaged.
+    /// Restart without opening the store, so that the next step can be `Salvage`.
     Close,
     /// Start a new cluster with the readable jobs of the closed store.
     Salvage,

@@ -13,8 +13,8 @@ const LEAST_MARGIN: u64 = 8 << 20;
 pub enum Room {
     #[default]
     Enough,
-    /// Free space will soon be too little to merge the files of the jobs. New jobs are accepted only if they are small,
-    /// and belong to a running workflow or a small namespace.
+    /// Free space will soon be too little to merge the files of the jobs. New jobs are accepted only if they have at
+    /// most `MAX_INLINE` bytes, and belong to a running workflow or to a namespace within 1 % of the store's quota.
     Short,
     /// Less than the margin is free. All new jobs are refused, and the rest is kept for deletions and delivery results.
     Full,

@@ -75,6 +75,7 @@ pub struct Dispatcher {
     deliveries: Deliveries,
     /// Deliveries whose result has been proposed, but not yet applied from the log.
     resting: HashSet<Trigger>,
+    /// The concurrency limits. It is closed exactly while this new leader waits for the replicas to report streams.
     limiter: Limiter,
     in_flight_limit: InFlightLimit,
     handover: Handover,
@@ -385,7 +386,8 @@ impl Dispatcher {
     }
 
     /// Returns the progress after skipping a long backlog of ticks that no app waits for, or `None` if there is none.
-    /// Such ticks are those of a workflow's janitor reminder, and those that fell into a forward jump of the clock.
+    /// Such ticks are those of a janitor (the recurring reminder with which daprd monitors a workflow), and those that
+    /// fell into a forward jump of the clock.
     fn without_useless_ticks(&self, job: &Job, next: &Progress) -> Option<Progress> {
         let left_out = self.jump.contains(&next.tick).then_some(self.jump.end);
         job.spec.plan.without_backlog(next, if is_janitor(&job.spec) { self.clock } else { left_out? })

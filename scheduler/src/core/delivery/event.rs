@@ -106,7 +106,8 @@ pub enum Command {
         /// Whether this was the job's last tick.
         was_last: bool,
     },
-    /// Report that a job skips ticks, because it is a workflow's janitor reminder or the clock has jumped.
+    /// Report that a job skips ticks, because the clock has jumped forward, or because the job is a janitor: the
+    /// recurring reminder with which daprd monitors a workflow.
     Skipped { key: Arc<str> },
     /// Report that the job stays stored but is no longer delivered, because its schedule cannot be parsed.
     Parked { job: Arc<Job>, error: ScheduleError },

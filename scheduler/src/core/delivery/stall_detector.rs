@@ -3,7 +3,7 @@
 use std::mem;
 use std::time::Duration;
 
-/// A sidecar counts as stalled if deliveries are queued for it and its connection takes none for this long.
+/// A sidecar counts as stalled if its connection neither takes a delivery nor asks for one for this long.
 const STALLED_AFTER: Duration = Duration::from_secs(1);
 
 /// The state of the queue of deliveries for one sidecar's stream.

@@ -229,8 +229,9 @@ impl Streams {
 
     /// Chooses the stream for a job, and advances the round robin.
     ///
-    /// A reminder goes to a stream of the host that owns its actor, because any other host would have to forward it. If
-    /// the owner is unknown or congested, the job goes to `next`, the regular choice of the round robin.
+    /// A reminder goes to a stream of the host that owns its actor, because any other host would have to forward it.
+    /// The owner is computed among the hosts with an active stream, and only if all these streams have an actor
+    /// address. If it is unknown or congested, the job goes to `next`, the regular choice of the round robin.
     pub fn choose(&mut self, target: &Target, next: StreamId) -> StreamId {
         let Some(Consumers { all, hosts, addressed }) = self.consumers.get_mut(&target.destination) else {
             return next;
@@ -272,7 +273,7 @@ impl Streams {
         self.losses.first().map(|(until, _)| *until)
     }
 
-    /// Returns a stream that counts as closed by `now`, because it was neither reported nor lost again before its deadline.
+    /// Returns a stream of an unreachable replica whose latest deadline from `lose` has passed by `now`.
     pub fn take_lost(&mut self, now: Duration) -> Option<StreamId> {
         while self.next_loss()? <= now {
             let (until, id) = self.losses.pop_first()?;

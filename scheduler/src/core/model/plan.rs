@@ -141,8 +141,9 @@ impl Plan {
         Schedule::parse(self.request.schedule.as_ref()?).ok()
     }
 
-    /// Skips a long backlog of ticks that nobody waits for, such as those from before the job was scheduled. One
-    /// delivery then stands for all of them. Returns `None` if the backlog is short.
+    /// Skips the ticks up to `now` if there are more than `MAX_BACKLOG`, and otherwise returns `None`. One delivery
+    /// then stands for all of them. Call it only for ticks that no app waits for, such as those from before the job
+    /// existed.
     pub fn without_backlog(&self, progress: &Progress, now: Timestamp) -> Option<Progress> {
         let until = Some(self.expiry.map_or(now, |expiry| expiry.min(now))).filter(|until| progress.tick < *until)?;
         let schedule = self.schedule().filter(Schedule::advances)?;
@@ -156,7 +157,8 @@ impl Plan {
         self.request.failure_policy == Some(DEFAULT_POLICY) && default_policy::is_past_quick_retries(counter.attempts)
     }
 
-    /// Whether the job is only still stored for further attempts: upstream would have deleted it by `now`.
+    /// Whether the job is only still stored for retries that upstream would not make: `gets_further_attempts` holds,
+    /// and the job has no tick after `now`.
     pub fn is_kept_for_retries(&self, Progress { counter, tick, .. }: &Progress, now: Timestamp) -> bool {
         let has_future_tick = |schedule: Schedule| {
             let left =

@@ -69,9 +69,9 @@ pub(in crate::core) fn app_of_workflows(destination: &Destination) -> Option<(&s
     name.strip_prefix(RESERVED)?.strip_prefix(&*destination.namespace)?.strip_prefix('.')?.rsplit_once('.')
 }
 
-/// Whether this reminder is the result of an activity, which every app of the namespace may create but not overwrite.
-/// This is how an activity of one app passes its result to a workflow of another
-/// (docs/compatibility/scheduler.md#reminders-for-another-app).
+/// Whether this reminder is the result of an activity, and has a timing that `is_brief` accepts. Every app of the
+/// namespace may create such a reminder, but not overwrite one. This is how an activity of one app passes its result to
+/// a workflow of another (docs/compatibility/scheduler.md#reminders-for-another-app).
 pub fn is_activity_result(actor_type: &str, namespace: &str, name: &str, request: &Request, now: Timestamp) -> bool {
     let of_app = actor_type.strip_prefix(RESERVED).and_then(|rest| rest.strip_prefix(namespace));
     let app_id = of_app.and_then(|rest| rest.strip_prefix('.')?.strip_suffix(".workflow"));

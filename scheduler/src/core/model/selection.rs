@@ -27,7 +27,7 @@ impl Selection {
         Self { prefix, destination: Some(target.destination.clone()), actor_id }
     }
 
-    /// Restricts the selection to job names that begin with `name`. For a whole actor type, it matches actor ids instead.
+    /// Restricts the selection to job names that begin with `name`. For a whole actor type, it matches actor ids.
     #[must_use]
     pub fn with_name_prefix(mut self, name: &str) -> Self {
         self.prefix += name;

@@ -2,9 +2,9 @@
 //!
 //! A workflow stores its next reminder before the previous one is deleted, so it could not finish at a hard limit. Each
 //! quota therefore has a reserve of two *shares* of 5 % above it. New workflows may use one share, and running
-//! workflows both. Small namespaces may use one share of the store's quota. Jobs that qualify for the store's reserve
-//! get two more shares of it unless their namespace is the largest, so that the largest cannot use up the reserve of
-//! the others.
+//! workflows both, but the results of activities get no reserve in the quota of their destination. Small namespaces may
+//! use one share of the store's quota. Jobs that qualify for the store's reserve get two more shares of it unless their
+//! namespace is the largest, so that the largest cannot use up the reserve of the others.
 
 use std::collections::HashMap;
 use std::hash::Hash;

@@ -9,8 +9,8 @@ use crate::core::delivery::streams::{StreamId, Watch};
 use crate::core::model::job::{Job, Trigger};
 
 impl Dispatcher {
-    /// Adds a paused stream with the deliveries that its replica has reported. The jobs of the `outdated` ones have changed
-    /// since they were delivered.
+    /// Adds a stream, which is paused until `resume`, with the deliveries that its replica has reported. The jobs of
+    /// the `outdated` ones have changed since they were delivered.
     pub(super) fn open(
         &mut self,
         stream: StreamId,

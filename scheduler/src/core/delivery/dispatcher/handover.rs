@@ -1,7 +1,7 @@
 //! Keeps a new leader, after a failover, from repeating the deliveries of an earlier one.
 //!
-//! A job that an earlier leader has delivered may still be running. The new leader learns of that when the replicas report
-//! their streams, so it holds due jobs back until they have, or until a deadline.
+//! A job that an earlier leader has delivered may still be running. The new leader learns of that when the replicas
+//! report their streams, so it holds due jobs back until they have, or until a deadline.
 
 use std::collections::BTreeSet;
 use std::mem;

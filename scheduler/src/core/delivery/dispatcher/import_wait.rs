@@ -1,5 +1,6 @@
-//! Delays overdue jobs while `dapr scheduler import` runs. The import writes all jobs before their counters of finished
-//! ticks, so a job that was delivered at once would repeat ticks that are done.
+//! Holds back imported jobs that lack their counter while `dapr scheduler import` runs. The import writes all jobs
+//! before their counters of finished ticks, so an overdue job that was delivered at once would repeat ticks that are
+//! done. The jobs that are queued behind such a job wait with it.
 
 use std::collections::BTreeSet;
 use std::mem;

@@ -25,8 +25,8 @@ pub enum Violation {
 }
 
 impl Dispatcher {
-    /// All jobs that wait in memory: held back by a new leader or for a pause, queued, at a concurrency limit, or behind an earlier
-    /// delivery.
+    /// All jobs that wait in memory: held back by a new leader or after an interrupted workflow turn, queued, at a
+    /// concurrency limit, or behind an earlier delivery.
     pub fn waiting(&self) -> impl Iterator<Item = &Arc<Job>> {
         let held = self.handover.held().chain(self.turn_pause.held());
         held.chain(self.queues.jobs()).chain(self.limiter.waiting()).chain(self.deliveries.waiting())

@@ -21,7 +21,7 @@ const PAUSE: Duration = Duration::from_secs(2);
 #[derive(Debug)]
 pub struct TurnPause {
     /// When this leadership began. Which turns were interrupted just before is not known, so all turns that were stored
-    /// and due by then wait.
+    /// and due by then wait until `PAUSE` after it, if they go to a sidecar before 1.19.
     began: Now,
     /// The version of the first job that was stored in this leadership.
     first_new: Option<Version>,
@@ -51,8 +51,8 @@ impl TurnPause {
         self.workflows.extend(jobs.filter(|job| is_turn(job)).map(|job| (job.spec.target.clone(), now + PAUSE)));
     }
 
-    /// Holds back a job that is about to go to a sidecar before 1.19, if it is a turn that must wait. Returns whether it
-    /// did.
+    /// Holds back a job that is about to go to a sidecar before 1.19, if it is a turn that must wait. Returns whether
+    /// it did.
     pub fn holds(&mut self, job: &Arc<Job>, now: Duration) -> bool {
         // The number of held turns is bounded, because no more than `MAX_IN_FLIGHT` can have been interrupted.
         if !is_turn(job) || self.held.len() >= MAX_IN_FLIGHT {
