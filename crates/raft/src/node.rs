@@ -188,7 +188,7 @@ impl Node {
         self.metrics().membership_config.nodes().map(|(id, member)| (*id, member.clone())).collect()
     }
 
-    /// The members that have answered this node as their leader just now.
+    /// The members that have accepted a message which this node sent as their leader within the last `VOTER_LEASE`.
     pub fn followers(&self) -> BTreeSet<NodeId> {
         self.liveness().followers(self.liveness().now().saturating_sub(VOTER_LEASE))
     }
@@ -219,7 +219,7 @@ impl Node {
         Ok(())
     }
 
-    /// Updates this leader's own address in the list of members.
+    /// Updates this leader's own address in the Raft membership.
     pub(crate) async fn keep_own_address(&self) {
         if let Err(error) = self.service.changes.update_address(self.number(), self.member()).await {
             tracing::debug!(%error, "the address of this leader is not updated yet");
@@ -239,7 +239,7 @@ impl Node {
         self.service.changes.remove(gone).await
     }
 
-    /// Replicates a record. Returns after a majority has stored it.
+    /// Replicates a record. Returns after a majority has stored it and this node has applied it.
     pub async fn propose(&self, record: Bytes) -> Result<(), NotReplicated> {
         if record.len() > MAX_RECORD {
             return Err(NotReplicated::TooLarge { bytes: record.len() });
@@ -255,7 +255,7 @@ impl Node {
         self.store().compute(run).await
     }
 
-    /// Begins to write the applied state to the volume, so that the log no longer needs to hold its entries.
+    /// Begins a *checkpoint*, which saves the applied state as a snapshot, so that the log can drop its entries.
     pub async fn begin_checkpoint(&self) {
         // Triggers fail only if Raft has stopped.
         drop(self.raft().trigger().snapshot().await);

@@ -127,7 +127,7 @@ fn name(report: &mut Report<'_>, namespace: &Namespace<'_>) {
     report.add(if is_for_cluster { draft } else { draft.severity(Severity::Info).effect(REFUSED_UNLESS_SELF_HOSTED) });
 }
 
-/// Reports `scopes` that name no known app, and resources in a namespace that has no apps at all.
+/// Reports `scopes` that name no known app, and resources in a namespace that is known to have no apps at all.
 fn scopes(report: &mut Report<'_>, namespace: &Namespace<'_>) {
     let object = report.object;
     if object.kind().has_scopes() && namespace.apps.is_empty() && namespace.knows_all_apps() {

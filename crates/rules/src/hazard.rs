@@ -24,7 +24,7 @@ pub enum Purpose {
     /// The sidecar is stranded: it has lost its connection to placement, and does not reconnect.
     Stranded,
     /// The sidecar is stranded without a lease, and its actors have moved to other pods. An actor may now run in two
-    /// places (split brain).
+    /// pods at once.
     ActorsMoved,
     /// The sidecar does not trust the current root certificate, and will lose its connections when the old root
     /// expires.
@@ -89,7 +89,8 @@ pub enum Hazard {
 }
 
 impl Hazard {
-    /// Whether this hazard prevents replacing a pod for `purpose`. docs/internals/operator.md shows the same rules as a table.
+    /// Whether this hazard prevents replacing a pod for `purpose`. docs/internals/operator.md shows the same rules as a
+    /// table.
     pub fn stops(&self, purpose: Purpose) -> bool {
         use Purpose::{ActorsMoved, EndingRoot, OldRoot, Restart, Stranded, Watchdog};
         match self {

@@ -64,7 +64,7 @@ pub struct App<'a> {
     /// One of the app's pods, if any is known.
     pub pod: Option<AppWorkload<'a>>,
     pub has_port: bool,
-    /// Sum of `spec.replicas` over the app's workloads.
+    /// Sum of `spec.replicas` over the app's workloads. One without that field, such as a DaemonSet, counts as 1.
     wanted_pods: u64,
     /// Number of the app's known pods that have neither succeeded nor failed.
     running_pods: u64,
@@ -220,8 +220,8 @@ impl<'a> Namespace<'a> {
         self.inventory.is_listed(kind, self.name)
     }
 
-    /// Whether all apps of the namespace are known. That needs both lists: pods reveal the apps of unknown controllers,
-    /// and workloads reveal the apps that have no pods.
+    /// Whether all apps of the namespace are known. That needs all its Pods and all its Deployments: Pods reveal the
+    /// apps of unknown controllers, and Deployments reveal the apps that have no pods.
     pub fn knows_all_apps(&self) -> bool {
         self.is_listed(Kind::Pod) && self.is_listed(Kind::Deployment)
     }

@@ -171,7 +171,8 @@ impl Inventory {
     }
 
     /// Whether the object comes from another folder than the one being checked. It may then be an alternative to that
-    /// folder's objects, and so is not reported as conflicting with them.
+    /// folder's objects, and so is not reported as conflicting with them. Always false unless different folders define
+    /// some object differently.
     pub(crate) fn is_aside(&self, object: &Object) -> bool {
         self.focus.as_deref().is_some_and(|focus| object.folder().is_some_and(|folder| folder != focus))
     }

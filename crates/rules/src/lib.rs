@@ -2,8 +2,8 @@
 //!
 //! [`check`] examines one [`Object`] in isolation, as an admission webhook must. [`analyze`] also follows references
 //! between the objects of an [`Inventory`]. A reference to a missing object is an error only if that object is known to
-//! be absent. With a partial view, it causes at most a warning, and only in a file. docs/rules.md describes each
-//! [`Rule`].
+//! be absent. If it may still exist, the reference causes at most a warning, and only if it was read from a file.
+//! docs/rules.md describes each [`Rule`].
 //!
 //! ```
 //! let component = serde_json::json!({

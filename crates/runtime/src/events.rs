@@ -81,7 +81,8 @@ impl Events {
         registry.register(name, "Kubernetes Events that were not sent", self.shared.unsent.clone());
     }
 
-    /// Queues an Event unless it is a repetition or exceeds a limit.
+    /// Queues an Event. Drops it if it is a repetition, if it exceeds a limit, or if the API server has refused an
+    /// Event in its namespace for lack of permission within the last hour.
     pub fn report(&self, report: Report) {
         let Some(queue) = &self.queue else { return };
         let admitted = self.shared.sent.lock().admit(&report, Instant::now());

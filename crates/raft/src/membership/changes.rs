@@ -1,5 +1,5 @@
-//! Membership changes, which run on the leader one at a time. Each change adds or removes members; the configuration is
-//! never overwritten with the configured list.
+//! Membership changes, which run on the leader one at a time. Each change adds or removes members; the membership in
+//! Raft's log is never overwritten with the configured member list.
 //!
 //! A member that lost its log rejoins with the same name and a new node id. Its old node ids are its *predecessors*.
 
@@ -136,7 +136,8 @@ impl MembershipChanges {
         }
     }
 
-    /// Removes the stopping or unreachable voters that the roster or the configured list no longer wants.
+    /// Removes the stopping or unreachable voters that the service's `Roster` of desired members no longer wants or,
+    /// without a `Roster`, that the configured member list lacks.
     async fn remove_unwanted(&self, node: NodeId) -> Result<(), Status> {
         let members = self.members().await?.nodes().map(|(id, member)| (*id, member.clone())).collect();
         let unwanted = self.peers.local.unwanted(&members).await;

@@ -55,7 +55,8 @@ pub async fn keep_in_touch(node: &Node) -> Infallible {
 /// Probes the other members, and returns whether all that were probed answered.
 ///
 /// If neither side has a direct address, there is nothing to learn and the probe is skipped. The exception is a cluster
-/// that has replaced another one, whose former members learn of that from these probes.
+/// that has replaced another one, as with `--force-new-cluster`: these probes tell the members of the old cluster that
+/// it was replaced.
 async fn find_all(node: &Node) -> bool {
     let local = node.local();
     let known = node.members().into_values().chain(local.addresses.others());

@@ -45,7 +45,7 @@ async fn ask(peers: &Peers, members: &Membership) -> OldCluster {
         return OldCluster::Lives;
     }
     let answer = |voter: &NodeId| match members.get_node(voter).and_then(|member| states.get(&member.name)) {
-        // With a torn log this node stays out of elections, so it does not count toward a quorum.
+        // A node whose log has lost its end stays out of elections, so it does not count toward a quorum.
         _ if *voter == local.id => {
             if peers.store.is_torn() {
                 Answer::Silent

@@ -8,7 +8,8 @@
 //! | `raft-campaign` | starts elections early, if the service opts in | Raft error |
 //! | `raft-membership` | bootstraps or joins a cluster; tracks addresses | store error, lost quorum (log in memory) |
 //!
-//! Each task runs until shutdown, unless it fails.
+//! Each task runs until shutdown, unless it fails. A *barred* store is one that must never take part in Raft again, for
+//! example because it has lost entries that it had acknowledged.
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;

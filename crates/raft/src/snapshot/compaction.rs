@@ -1,5 +1,6 @@
-//! Bounds the memory and the log of a member whose state machine is on disk. It triggers a checkpoint when too much is
-//! unsaved or the log has grown, and purges the entries that the checkpoint covers.
+//! Bounds the memory and the log of a member whose state machine is on disk. It triggers a *checkpoint*, which is the
+//! snapshot of such a state, when too many changes are only in memory or the log has grown, unless the service has
+//! postponed checkpoints. It also purges the entries that the last checkpoint covers.
 
 use std::convert::Infallible;
 use std::sync::Arc;

@@ -40,9 +40,9 @@ impl Peers {
         within(limit, self.transport.send(&address, self.with_history(self.local.request_to(to, body)))).await
     }
 
-    /// Adds the history of this node's log to appends, snapshots and vote requests, so that the receiver can detect
-    /// diverged logs. It is left out of appends to a follower that has just accepted one, and so has compared it
-    /// already.
+    /// Adds the `History` of this node's log, a short form of the ids of its entries, to appends, snapshots and vote
+    /// requests, so that the receiver can detect diverged logs. It is left out of appends to a follower that has just
+    /// accepted one, and so has compared it already.
     fn with_history(&self, request: wire::Request) -> wire::Request {
         let vote = match &request.body {
             Some(request::Body::Append(_)) if self.liveness.has_answered(request.to_node, LEADER_LEASE) => None,
@@ -92,7 +92,8 @@ impl Peers {
         self.probe_at(member, &self.local.addresses.of(member)).await
     }
 
-    /// Like [`Peers::probe`]. Also tries the member's other address, and uses it from now on if only that one works.
+    /// Like [`Peers::probe`]. A member may have both a configured address and an advertised `ip:port`. If the one in
+    /// use fails, this tries the other, and switches to it if the member answers there.
     pub(crate) async fn find(&self, member: &Member) -> Option<wire::ProbeReply> {
         let spare = self.local.addresses.spare(member);
         if let Some(state) = self.probe(member).await {
@@ -145,7 +146,7 @@ impl Peers {
     }
 
     /// Records that this node has missed entries, if a voter of its cluster reports a committed entry that this node
-    /// lacks. That voter must have all entries that this node knows to be committed.
+    /// lacks. That voter must not be stopping, and must have all entries that this node knows to be committed.
     fn note_missed_entries(&self, state: &wire::ProbeReply) {
         let may_lead = state.voters.contains_key(&state.node) && !state.stops;
         let theirs = codec::history_in(state);

@@ -36,8 +36,9 @@ const PART_TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout of a snapshot's last part grows by one second for every this many bytes of the snapshot, because the
 /// member installs the snapshot before it replies.
 const INSTALL_STEP: u64 = 8 << 20;
-/// For this long after an append with only records, the leader of a durable state sends no message that would only
-/// update the commit index. The next append or heartbeat carries the new index instead.
+/// For this long after an append with only *records*, the entries that the service has proposed, the leader of a
+/// durable state sends no message that would only update the commit index. The next append or heartbeat carries the new
+/// index instead.
 const COMMIT_WAITS: Duration = Duration::from_millis(100);
 /// Pause before an unreachable member is tried again.
 const RETRY: Duration = Duration::from_millis(250);
@@ -59,7 +60,8 @@ pub struct Peer {
     /// messages that would only update the commit index. Always `None` for heartbeats, which use a separate `Peer`.
     last_records: Option<SentRecords>,
     /// Extra time in the timeout of an append, for the member's slow disk. It is twice the time that the previous
-    /// append with entries took, up to `DISK_TIMEOUT`.
+    /// append with entries took, up to `DISK_TIMEOUT`. It is zero if that append failed and heartbeats went unanswered
+    /// too.
     patience: Duration,
 }
 

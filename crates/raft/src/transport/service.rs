@@ -59,7 +59,8 @@ pub struct PeerService {
 
 /// What a request says about its sender.
 struct Sender {
-    /// The history of the sender's log. It is `None` if this member has just accepted an append from the sender.
+    /// The ids of the entries in the sender's log, in short form. Only appends, snapshots and vote requests have it,
+    /// and an append lacks it if this member has just accepted another one from the sender.
     history: Option<History>,
     /// The sender has not heard from a majority within the leader's lease.
     lacks_quorum: bool,
@@ -286,7 +287,8 @@ impl PeerService {
         Ok(codec::vote_reply(&reply))
     }
 
-    /// Delays a `candidate` until this member may vote, unless it still follows a leader.
+    /// Delays the request of a `candidate` until this member may vote. Returns at once if this member still follows a
+    /// leader.
     ///
     /// openraft's lease for the last leader can last a little longer, for example after a start. A refusal would then
     /// cost an election timeout, because the next candidate may draw a lower term than the refused one.
@@ -308,7 +310,7 @@ impl PeerService {
     }
 
     /// Whether a candidate whose log ends with `last` has all that this member knows to be committed. If this member's
-    /// log is torn, the candidate's must also be known to be the longest.
+    /// log has lost its end, the candidate's must also be known to be as long as that of any voter.
     fn may_elect(&self, last: LogId, candidate: &Sender) -> bool {
         !self.store.history(|own| own.is_contradicted(candidate.history.as_ref(), [last].into_iter()))
             && (!self.store.is_torn() || self.liveness.is_longest_log(last))
@@ -370,7 +372,7 @@ impl PeerService {
 
     /// Handles `TimeoutNow`: starts an election because the leader `from` is transferring leadership. The request is
     /// refused if another member was elected in the meantime, since an election would depose that leader and break the
-    /// voter's lease.
+    /// voter's lease. It is also refused if this member accepts no writes, or if its log has lost its end.
     ///
     /// The old leader repeats its request until it learns of the new one. If this node already is the new leader,
     /// openraft ignores the trigger.

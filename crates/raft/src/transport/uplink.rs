@@ -74,7 +74,7 @@ impl<F: Follower> UplinkTask<F> {
         Self { node, credentials, follower }
     }
 
-    /// Runs until stopped. Fails only if the identity task ends before there is an SVID.
+    /// Runs until stopped. Fails only if the task that renews this member's certificate ends before it has got one.
     pub async fn run(self, stop: CancellationToken) -> Result<(), BoxError> {
         tokio::select! {
             biased;
@@ -102,7 +102,8 @@ impl<F: Follower> UplinkTask<F> {
         }
     }
 
-    /// Connects to the leader, and passes its messages on until the connection ends or another member leads.
+    /// Connects to the leader, and passes its messages on until the connection ends, or until `leader` is no longer the
+    /// address of the known leader.
     async fn connect(&self, number: u64, leader: &str) -> Result<(), Status> {
         // Use a connection separate from Raft's, so that these messages do not delay heartbeats.
         let Credentials { security, identity } = &self.credentials;

@@ -80,7 +80,8 @@ pub fn is_duration(text: &str) -> bool {
 }
 
 /// Returns the first mistake in an entry of `spec.metadata`. `keys` has the catalog's declarations of the entry's key,
-/// of which there can be several. Values from a Secret and placeholders in files are not checked.
+/// of which there can be several. Values from a Secret are not checked. Nor are values in a file that are still to be
+/// filled in, such as `${HOST}`.
 pub fn check<'v>(component: &Object, entry: &'v Value, keys: &[Key]) -> Option<Draft<'v>> {
     let (name, at, value) = (text(&entry["name"]), &entry["value"], scalar(&entry["value"]));
     if !entry["secretKeyRef"].is_null() || component.origin().is_some() && is_placeholder(&value) {

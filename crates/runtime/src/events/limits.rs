@@ -21,7 +21,8 @@ pub(super) enum Admitted {
     Send,
     /// The same Event was already admitted within the last [`WINDOW`].
     Repeat,
-    /// A limit is exceeded. The string is the `cause` label for the metric of unsent Events.
+    /// A limit is exceeded, or Events for the namespace are dropped for lack of permission. The string is the `cause`
+    /// label for the metric of unsent Events.
     Over(&'static str),
 }
 
