@@ -110,6 +110,7 @@ pub struct Config {
     pub watch_namespaces: BTreeSet<Namespace>,
     pub watchdog: WatchdogPeriod,
     pub labelling: Labelling,
+    /// Whether the webhook server runs. It does unless `ENABLE_WEBHOOKS` is `false`.
     pub webhooks: bool,
     /// The token that proves the operator's identity to sentry.
     pub token: TokenSource,

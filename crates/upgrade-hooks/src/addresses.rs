@@ -85,9 +85,9 @@ impl Addresses {
         Ok(selector.get(REVISION).is_some_and(|selected| selected != revision))
     }
 
-    /// Undoes all changes, also those of an earlier run. Fails if the selectors cannot be restored. If the removal of
-    /// the stable address is refused, that is only a warning, because it leads to the same pods as the headless
-    /// Service.
+    /// Undoes all changes, also those of an earlier run. Fails if the selectors cannot be restored. If the cluster
+    /// refuses to remove the stable address from DNS, it only warns, because that address leads to the same pods as the
+    /// headless Service.
     pub async fn restore(&self) -> Result<()> {
         self.undo(STABLE, json!({ "selector": { REVISION: null }, "publishNotReadyAddresses": null })).await?;
         self.undo(HEADLESS, json!({ "selector": { REVISION: null } })).await?;

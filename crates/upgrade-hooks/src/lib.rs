@@ -8,8 +8,8 @@
 //! after an interruption.
 //!
 //! Holding, diverting and deleting pods only shorten the wait of actors and jobs. So if the cluster refuses one of
-//! these, the step warns and goes on, and Kubernetes replaces the pods as it does without hooks. A step fails only if
-//! it cannot apply the CRDs, undo its own changes, or see the new pods become ready.
+//! these, the step warns and goes on, and Kubernetes replaces the pods as it does without hooks. Other errors fail the
+//! step, for example if it cannot apply the CRDs, undo its own changes, or see the new pods become ready.
 
 #![allow(missing_docs, reason = "only these two commands use this library")]
 

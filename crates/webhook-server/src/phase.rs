@@ -12,9 +12,9 @@ use crate::Limits;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Phase {
-    /// The TLS handshake. The value says which new connections may replace this one. It is [`Displaceable::Always`]
-    /// while the server waits for the client. While the server is working, it is [`Displaceable::ForFairness`], which
-    /// allows only those from an address with fewer connections.
+    /// The TLS handshake. The value says which new connections may replace this one. While the server is working, it is
+    /// [`Displaceable::ForFairness`], which allows only those from an address with fewer connections. While the server
+    /// waits for the client, it is [`Displaceable::Always`], which after `GRACE_PERIOD` allows all.
     Handshake(Displaceable),
     /// Waits for the next request.
     Idle,

@@ -27,15 +27,15 @@ pub struct ReviewContext<'a> {
 /// anything about the Components of the pod's namespace, because anybody can send a review that names any namespace.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Ownership {
-    /// The controller was not verified, so the review may be forged. Components are not used.
+    /// The controller was not looked up, or the lookup failed, so the review may be forged. Components are not used.
     Unverified,
     /// The API server has answered that the pod's controller does not exist. Components are not used.
     Missing,
     /// The pod's [controller](super::controller) exists. Components are used.
     Verified,
     /// The pod was made from a workload's template to give advice. Components are not used, but the lack of a
-    /// controller is no problem, because the real pods will have one. Default variables are used, because advice has no
-    /// patch, and no finding repeats them.
+    /// controller is no problem, because the real pods will have one. The default of `dapr.io/env` is used, because
+    /// advice has no patch, and no finding quotes its variables.
     Template,
 }
 

@@ -41,8 +41,8 @@ pub fn command_line(pod: &Pod, app_id: &SidecarAppId, options: &Options<'_>, con
     CommandLine { binary, flags: flags.0 }
 }
 
-/// Whether the sidecar uses the installation's scheduler, has the flag for the number of streams by the tag of its image,
-/// and has no annotation for that flag.
+/// Whether the sidecar is told to open only one job stream. It must use the installation's scheduler, its image tag
+/// must be a release 1.x of at least `one_job_stream_since`, and no annotation of the pod may set `JOB_STREAMS`.
 fn has_one_job_stream(pod: &Pod, options: &Options<'_>, installation: &Installation) -> bool {
     let tag = image_tag(options.container.image.unwrap_or(&installation.image));
     // A tag such as `2024.1` is the number of somebody's own build.

@@ -21,7 +21,7 @@ pub struct Installation {
     pub pull_policy: PullPolicy,
     /// The service that tells sidecars where each actor runs.
     pub actors: Actors,
-    /// The longest `dapr.io/actors-disseminate-timeout` that a sidecar gets. `None` if placement grants no leases.
+    /// The longest `dapr.io/actors-disseminate-timeout` that a sidecar gets. `None` means no limit.
     pub max_lease: Option<GoDuration>,
     /// Value of the sidecars' flag `--reminders-service`, as `name:address`. `None` omits the flag.
     pub reminders: Option<String>,

@@ -93,7 +93,7 @@ pub enum Denial {
          read"
     )]
     UnverifiedOwner,
-    /// The pod would get default variables, but the API server did not say whether its controller exists.
+    /// The pod would get the default of `dapr.io/env`, but the lookup of its controller has failed or is not done yet.
     #[error(
         "the default of dapr.io/env cannot be applied: the pod's controller owner could not be verified; the \
          injector's log tells why"

@@ -45,7 +45,7 @@ pub struct Reviewed {
     pub findings: Vec<PodFinding>,
     /// Event for the pod's controller.
     pub notice: Option<Notice>,
-    /// Set if the pod gets the containers of Components or default variables once this controller is verified.
+    /// The controller to verify before the pod can get the containers of Components or the default of `dapr.io/env`.
     pub unverified: Option<Controller>,
     pub namespace: String,
     /// The pod's app id, for metrics and logs. Empty if it is invalid, or if the review ended before it was read.
@@ -148,8 +148,8 @@ fn inject(mut pod: Pod, request: &Request<'_>, context: &ReviewContext<'_>) -> R
     defaults.fill(&mut pod);
     let is_preview = is_preview(request, &pod);
     let may_be_forged = matches!(context.ownership, Ownership::Unverified | Ownership::Missing);
-    // Default variables may be credentials. They are removed before anything reads them, so that no part of the answer
-    // depends on them.
+    // The default of `dapr.io/env` may contain credentials. Unless the pod may get it, it is removed before anything
+    // reads it, so that no part of the answer depends on it.
     let lacks_env = (may_be_forged || is_preview)
         && !has_env
         && pod.metadata.annotations.remove(ENV.key).is_some_and(|list| !list.is_empty());

@@ -134,7 +134,8 @@ impl ChartSettings {
     }
 }
 
-/// Mirrors the template `dapr.resolveJobStreams`, which gives the reasons. An external etcd means upstream's scheduler.
+/// The oldest daprd that gets only one job stream, as in the template `dapr.resolveJobStreams`, which gives the
+/// reasons. `None` for upstream's scheduler, which an external etcd selects if `implementation` is not set.
 fn one_job_stream_since(scheduler: &Value) -> Option<[u32; 3]> {
     let etcd = ["Endpoints", "Username", "Password", "PasswordSecret/name"];
     let text = |path: &str| scheduler.pointer(path).map(plain).filter(|text| text != "[]").unwrap_or_default();

@@ -23,7 +23,9 @@ pub struct AppPod {
     /// Tag of the sidecar's image.
     pub tag: Option<String>,
     pub life: Life,
+    /// Whether the pod is terminating.
     pub is_deleted: bool,
+    /// Whether the sidecar's container is in the state `running`.
     pub runs_sidecar: bool,
     pub has_ready_sidecar: bool,
     /// The last exit of the sidecar.

@@ -7,8 +7,8 @@ use super::app_pod::AppPod;
 use super::sidecars::SidecarId;
 use crate::core::Uptime;
 
-/// How long after the end of its stream a canary that still seems to run is watched for an exit. daprd first shuts
-/// down in order, and then the kubelet has to report that.
+/// How long after the end of its stream the canary's pod is watched for an exit, because daprd first shuts down in
+/// order, and then the kubelet has to report that. There is no limit while its sidecar runs but is not ready.
 const EXIT_REPORTED: Duration = Duration::from_secs(30);
 /// Shortest time between two reads of the canary's pod.
 const READ_EVERY: Duration = Duration::from_secs(2);
@@ -32,11 +32,11 @@ pub struct Canary {
 /// What the pod of a canary shows.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Fate {
-    /// The canary has not exited so far.
+    /// There is no result yet.
     Open,
-    /// The canary proves nothing, because it has left for another reason or ignores the change.
+    /// The canary proves nothing: its stream has ended without a failure of daprd, or its daprd ignores the change.
     Unfit,
-    /// Contains the pod's name, and how the sidecar has ended.
+    /// The sidecar has exited with a code other than 0. Contains the pod's name, and how the sidecar has ended.
     Exited(String, String),
 }
 
@@ -45,7 +45,7 @@ impl Canary {
         Self { id, connection, since: now, lost: None, may_ignore, read: None }
     }
 
-    /// Whether the pods of the canary's app are to be read now.
+    /// Whether the pods of the canary's app are to be read now, which is every 2 s while `lost` or `may_ignore` is set.
     pub fn take_read(&mut self, now: Uptime) -> bool {
         let is_due = (self.lost.is_some() || self.may_ignore) && self.read.is_none_or(|at| at + READ_EVERY <= now);
         self.read = is_due.then_some(now).or(self.read);

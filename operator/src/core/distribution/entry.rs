@@ -31,7 +31,8 @@ pub enum State {
     Refused(Arc<str>),
 }
 
-/// The version of an object that was last published to the update streams of sidecars.
+/// The version of an object that was last published to the update streams of sidecars. A Component counts as announced
+/// when its trial begins, although most running sidecars get it only after that trial.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Announced {
     /// The object was created after the first list, and no version of it was published yet.
@@ -64,7 +65,7 @@ pub struct Entry {
     pub object: Arc<Object>,
     pub state: State,
     pub announced: Announced,
-    /// The revision for the ledger. That of a Component changes only once its Secrets are resolved.
+    /// Identifies this state of the object on all replicas. That of a Component changes only while `is_complete` holds.
     pub revision: Revision,
     /// Why the currently stored version cannot be parsed, if it cannot.
     unreadable: Option<Arc<str>>,

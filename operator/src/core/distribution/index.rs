@@ -122,13 +122,15 @@ pub struct Index {
     pods: AppConfigurations,
     pods_synced: bool,
     sidecars: Sidecars,
+    /// The last change of each object, which all replicas share through a ConfigMap.
     ledger: Ledger,
     /// The Components whose newest version has not passed its trial, by name.
     trials: BTreeMap<Arc<str>, Trial>,
-    /// The Components that running sidecars may still be starting, each with the end of its `initTimeout`. A reload
-    /// would cancel that start, and daprd would then exit.
+    /// The Components that running sidecars may still be starting, each with the end of its `initTimeout`. An event for
+    /// a Configuration, HTTPEndpoint or Resiliency makes a sidecar *reload*, which means restart its runtime. That
+    /// would cancel the start of the Component, and daprd would then exit.
     initialising: BTreeMap<Arc<str>, Uptime>,
-    /// The sidecars that are due for a reload, which waits for the end of a trial and of such a start.
+    /// The sidecars for which such an event is held back while `must_not_reload` is true.
     deferred: BTreeSet<SidecarId>,
 }
 
@@ -270,7 +272,8 @@ impl Index {
         effects
     }
 
-    /// Frees the memory of deleted objects that no sidecar needs any more, and keeps the ledger up to date.
+    /// Periodic cleanup: frees the memory of deleted objects and closed connections, and renews or expires records of
+    /// the ledger.
     pub fn forget_deleted(&mut self, now: Uptime) {
         self.forget_closed();
         self.renew_waiting(now);

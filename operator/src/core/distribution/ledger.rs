@@ -21,8 +21,8 @@ use crate::core::Uptime;
 use crate::core::api_kind::ApiKind;
 use crate::core::encoding::object;
 
-/// How long a sidecar may have missed a change. It notices a dead operator within 17 minutes, and then gives up after
-/// 15 more.
+/// How long a change counts as *recent*, so that a reconnecting sidecar may have missed it. A sidecar notices a dead
+/// operator within 17 minutes, and then gives up after 15 more.
 pub const RECENT: Duration = Duration::from_hours(1);
 /// Max number of deletions that a namespace's ledger keeps. The oldest are dropped first.
 const DELETIONS: usize = 1024;
@@ -31,7 +31,7 @@ const SIZE: usize = 900 << 10;
 /// The text of a ledger that did not fit into the ConfigMap.
 const TOO_LARGE: &str = "too large";
 
-/// What is known of a revision. A later variant replaces an earlier one.
+/// What is known of a revision. For the same revision, a variant further down replaces one further up.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Outcome {
@@ -132,7 +132,7 @@ impl Ledger {
         self.note((kind, name), &Revision::default(), Outcome::Deleted, now);
     }
 
-    /// Dates a record anew before it ceases to be recent.
+    /// Sets the time of a record to `now` if it is older than half of `RECENT`, so that it stays recent.
     pub fn renew(&mut self, kind: ApiKind, name: &str, now: Uptime) {
         let now = self.millis(now);
         let record = self.records.get_mut(kind.name()).and_then(|of_kind| of_kind.get_mut(name));
@@ -156,7 +156,7 @@ impl Ledger {
         Some(ObjectVersion::new(&object, object.template.unresolved()))
     }
 
-    /// Merges the ledger of the ConfigMap into this one. An empty text has no records.
+    /// Merges the ledger of the ConfigMap into this one. A text that is neither empty nor valid clears `is_continued`.
     pub fn merge(&mut self, text: &str) {
         let Ok(saved) = serde_json::from_str::<Records>(if text.is_empty() { "{}" } else { text }) else {
             self.is_continued = false;
@@ -208,8 +208,8 @@ fn millis(time: Duration) -> u64 {
     time.as_millis().try_into().unwrap_or(u64::MAX)
 }
 
-/// Makes the ledgers of all namespaces fit into the ConfigMap by giving up the largest ones, so that a namespace with
-/// very many objects harms only itself. Returns the namespaces that were given up.
+/// Makes the ledgers of all namespaces fit into the ConfigMap by replacing the largest ones with `TOO_LARGE`, so that a
+/// namespace with very many objects harms only itself. Returns the namespaces whose ledgers were replaced.
 pub fn fit(ledgers: &mut BTreeMap<String, String>) -> Vec<String> {
     let mut size: usize = ledgers.iter().map(|(namespace, text)| namespace.len() + text.len()).sum();
     let mut by_size: Vec<_> = ledgers.iter_mut().collect();

@@ -2,8 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-/// The start of an object's UID, its generation, and the `resourceVersion` of each Secret that counts for it, as in
-/// `0f3a9c1e 4 valkey=8812`. The default value stands for no object.
+/// The start of an object's UID, its generation and, for a Component, the `resourceVersion` of each Secret that it
+/// refers to, as in `0f3a9c1e 4 valkey=8812`. The default value stands for no object.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Revision(String);
 

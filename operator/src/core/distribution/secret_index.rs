@@ -201,7 +201,7 @@ impl ReferencedSecret {
         }
     }
 
-    /// Stores the values of the referenced keys. Returns the keys whose lookup or version may now be another.
+    /// Stores the values of the referenced keys. Returns those that may have changed: all if `version` is a new one.
     fn set_data(&mut self, mut data: SecretData, version: String) -> BTreeSet<String> {
         let mut changed = self.set_fetched(Fetched::Data);
         if self.version != version {

@@ -68,7 +68,7 @@ impl Index {
     }
 
     /// Brings connected sidecars up to date on an object of a remembered kind that has become readable again, or has
-    /// got its Secrets. Until then it was not repeated, so some sidecars may have missed its last change.
+    /// got its Secrets. Until then it was not sent to sidecars that reconnected, so they may lack its last change.
     fn send_again(&mut self, kind: ApiKind, name: &Arc<str>, effects: &mut Effects) {
         for id in self.connected(kind).into_iter().filter(|_| kind.is_remembered()) {
             self.send_difference(kind, &id, name, effects);
@@ -90,8 +90,8 @@ impl Index {
         for (name, entry) in self.objects.entries(kind).iter().filter(|(_, entry)| entry.is_for(&id.app_id)) {
             let was_sent = match own.as_deref() {
                 Some(own) => own == &**name,
-                // While the app's pods name different Configurations, its sidecars are sent none. A Configuration that
-                // can be repeated stays unknown, so that the sidecar still gets the current version later.
+                // While the app's pods name different Configurations, its sidecars are sent none. If the Configuration
+                // is safe to send twice, the copy stays unknown, so that the sidecar still gets it later.
                 None => kind != ApiKind::Configuration || !entry.object.is_repeatable,
             };
             if entry.is_unreadable() || !was_sent {
@@ -157,7 +157,7 @@ impl Index {
         }
     }
 
-    /// Sends the changes that have waited for a trial, unless another one still defers them.
+    /// Sends the events of remembered kinds that were held back, except where `must_not_reload` is still true.
     pub(super) fn send_deferred(&mut self, effects: &mut Effects) {
         for id in std::mem::take(&mut self.deferred) {
             for kind in ApiKind::ALL {

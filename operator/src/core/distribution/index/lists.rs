@@ -47,14 +47,15 @@ impl Index {
             sidecar.timeline_mut(kind).listed(now);
             sidecar.mark_listed(kind);
         }
-        // The sidecar has none of the other Components, so it is due for them if its app enters their scopes.
+        // The sidecar lacks the Components on trial that are outside its scope, and needs them if that scope grows.
         for trial in self.trials.values_mut().filter(|_| kind == ApiKind::Component) {
             trial.running.entry(client.connection).or_insert(Running::Nothing);
         }
         Listing::Shown(shown)
     }
 
-    /// Makes up for a list that a running sidecar could not be given, by sending all that is certain as events.
+    /// Makes up for a refused list: sends recent deletions, and each object whose version for this sidecar is known, as
+    /// events on its connection. Does nothing for Configurations, HTTPEndpoints and Resiliencies.
     pub fn list_as_events(&mut self, kind: ApiKind, client: Client<'_>, now: Uptime) -> Effects {
         let (Client { id, connection }, mut effects) = (client, Effects::at(now));
         let Some(sidecar) = self.sidecars.get(id).filter(|_| !kind.is_remembered()) else { return effects };

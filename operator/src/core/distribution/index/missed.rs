@@ -1,7 +1,9 @@
-//! Notes changes in the ledger, and repeats those that a sidecar may have missed while it was away.
+//! Notes changes in the *ledger*, the record of each object's last change that all replicas share, and repeats those
+//! that a sidecar may have missed. A change is *recent* for an hour. The *remembered* kinds are those that sidecars
+//! list only at their start: Configurations, HTTPEndpoints and Resiliencies.
 //!
-//! A replica's own record of a sidecar says nothing about the time that the sidecar has spent elsewhere. So each new
-//! stream gets the ledger's recent changes again. A sidecar ignores what it has, and the deletion of what it lacks.
+//! A replica does not know what a sidecar got from other replicas. So each new stream of a remembered kind gets the
+//! recent changes again. A sidecar usually ignores what it has, and the deletion of what it lacks.
 
 use std::sync::Arc;
 
@@ -34,7 +36,7 @@ impl Index {
     }
 
     /// Notes the revision that a change has brought. A replica that is behind must not undo the record of a newer one,
-    /// so it notes nothing for a change that leaves the revision as it is.
+    /// so an unchanged revision is noted only if the ledger has no record of the object, or only its deletion.
     pub(super) fn note(&mut self, kind: ApiKind, change: &ObjectChange, outcome: Outcome, now: Uptime) {
         let Some(entry) = self.objects.entries(kind).get(&change.name) else { return };
         let is_unrecorded = self.ledger.get(kind, &change.name).is_none_or(|it| it.outcome == Outcome::Deleted);
@@ -68,7 +70,8 @@ impl Index {
         }
     }
 
-    /// Keeps the changes recent that still wait for a Secret or a trial, because sidecars get them only later.
+    /// Renews the records of remembered kinds that sidecars get only later, so that they stay recent: those of objects
+    /// that lack a Secret and, while an event is held back for any sidecar, all recent ones except deletions.
     pub(super) fn renew_waiting(&mut self, now: Uptime) {
         for kind in ApiKind::ALL.into_iter().filter(|kind| kind.is_remembered()) {
             let mut recent = if self.deferred.is_empty() { Vec::new() } else { self.ledger.recent(kind, None, now) };
@@ -80,9 +83,9 @@ impl Index {
         }
     }
 
-    /// Doubts that the sidecar has the objects of a remembered kind which have changed since `after`, so that it gets
-    /// them again. An object that is not repeatable is spared if it is known to have arrived, or has not changed in the
-    /// lifetime of the app's pods.
+    /// Repeats the recent deletions of a remembered kind, and marks its recently changed objects to be sent to the
+    /// sidecar again. Only changes later than `after` count. An object that is not safe to send twice is skipped if the
+    /// sidecar has its current generation, or if it has not changed since the app's oldest pod started.
     pub(super) fn doubt_recent(&mut self, kind: ApiKind, id: &SidecarId, after: Option<Uptime>, effects: &mut Effects) {
         if !kind.is_remembered() || !self.is_ready(kind) {
             return;
@@ -112,7 +115,7 @@ impl Index {
         }
     }
 
-    /// Sends the deletion of each object that has changed since `after`, and that the sidecar must not have.
+    /// Sends a deletion for each object with a recent change later than `after`, if it is gone or excludes the app.
     pub(super) fn repeat_deletions(&self, kind: ApiKind, id: &SidecarId, after: Option<Uptime>, effects: &mut Effects) {
         let Some(sidecar) = self.sidecars.get(id) else { return };
         for (name, record) in self.ledger.recent(kind, after, effects.now) {

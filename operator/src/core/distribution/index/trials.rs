@@ -1,4 +1,7 @@
-//! Begins, advances and ends the [`Trial`]s of a namespace's Components.
+//! Begins, advances and ends the [`Trial`]s of a namespace's Components. A change that *passes* goes to all sidecars.
+//! If the canary exits, the change is *held*: the other running sidecars do not get it. Replicas share these outcomes
+//! in the *ledger*. A *reload* is the restart of a sidecar's runtime after an event for a Configuration, HTTPEndpoint
+//! or Resiliency.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,7 +29,8 @@ impl Index {
             || self.trials.values().any(|trial| trial.canary().is_some() || !trial.starters.is_empty())
     }
 
-    /// Passes the changes with which a sidecar has lived on, and sends the reloads that need not wait any more.
+    /// Passes each change whose canary is still connected `MARGIN` after the `initTimeout`, or with which a new sidecar
+    /// has started and stayed up for `MARGIN`. Also sends the events for reloads that need not wait any more.
     pub fn advance(&mut self, now: Uptime) -> Effects {
         let (mut effects, mut passed) = (Effects::at(now), Vec::new());
         for (name, trial) in &mut self.trials {
@@ -51,7 +55,7 @@ impl Index {
         effects
     }
 
-    /// Forgets the connections that have listed and have no stream, such as those of sidecars in a crash loop.
+    /// Forgets what the connections without a stream of Components run, unless they are among a trial's `starters`.
     pub(super) fn forget_closed(&mut self) {
         let open: BTreeSet<u64> = self.component_streams().map(|(_, stream)| stream.connection).collect();
         for trial in self.trials.values_mut() {
@@ -210,7 +214,7 @@ impl Index {
         self.sidecars.iter().flat_map(|(id, sidecar)| sidecar.streams(Component).map(move |stream| (id, stream)))
     }
 
-    /// The version on trial, unless the sidecar is outside its scope, or has started with a later one that lacks a Secret.
+    /// The version on trial, unless the sidecar is out of its scope, or started with a later one that lacks a Secret.
     fn version_to_try(&self, name: &str, id: &SidecarId) -> Option<&Arc<ObjectVersion>> {
         let (name, entry) = self.objects.entries(Component).get_key_value(name)?;
         let is_ahead =
@@ -232,8 +236,8 @@ impl Index {
     }
 
     /// Whether a reload would cancel the start of a Component in the sidecar, or give it one that has not passed its
-    /// trial or may need one once its Secret is fetched. A sidecar that ignores the change is not protected,
-    /// because it may never get a verdict.
+    /// trial or may need one once its Secret is fetched. A trial does not count for a sidecar that already has its
+    /// version. Nor does it for one whose daprd ignores the change, because that sidecar might wait forever.
     pub(super) fn must_not_reload(&self, id: &SidecarId) -> bool {
         let streams = || self.sidecars.get(id).into_iter().flat_map(|sidecar| sidecar.streams(Component));
         let is_past = |trial: &Trial, connection| {
@@ -247,8 +251,8 @@ impl Index {
         })
     }
 
-    /// Gives each waiting trial a canary. A sidecar that is one already comes first, so that a Secret of several
-    /// Components ends only one. Next come the sidecars of the largest app, which can best spare one.
+    /// Gives each waiting trial a canary. A sidecar that already is a canary comes first, so that a bad Secret of
+    /// several Components makes only one sidecar exit. Next come those of the largest app, which can best spare one.
     pub(super) fn choose_canaries(&mut self, effects: &mut Effects) {
         let waiting = self.trials.iter().filter(|(_, trial)| trial.stage == Stage::Waiting);
         for name in waiting.map(|(name, _)| Arc::clone(name)).collect::<Vec<_>>() {
@@ -317,8 +321,8 @@ impl Index {
         self.share_outcome(name, effects);
     }
 
-    /// Reconciles a trial with the ledger, which has the outcome of the trials of all replicas. A canary that is still
-    /// connected may yet pass what another has failed.
+    /// Reconciles a trial with the ledger, which has the outcome of the trials of all replicas. A failure on another
+    /// replica holds the change only while this trial has no canary, because its own canary may still pass the change.
     pub(super) fn share_outcome(&mut self, name: &Arc<str>, effects: &mut Effects) {
         let Some(trial) = self.trials.get(name) else { return };
         match (self.ledger.outcome(Component, name, &trial.revision).cloned(), &trial.stage) {

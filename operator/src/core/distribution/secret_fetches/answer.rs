@@ -22,7 +22,7 @@ pub enum Answer {
         text: String,
         retry_after: Duration,
     },
-    /// The request was not sent, because it could not be built or the Secret is reserved. Contains the reason.
+    /// The request was not sent, because it could not be built or no sidecar may get this Secret. Contains the reason.
     Unsendable(String),
     /// There was no answer, or one that says nothing about the Secret. Contains the error's text.
     Unanswered(String),

@@ -71,6 +71,7 @@ enum Certainty {
 #[derive(Debug, Clone)]
 struct Known {
     version: Option<Arc<ObjectVersion>>,
+    /// Whether the sidecar was sent a deletion, or never had the object. Also true if `certainty` is `Unknown`.
     is_deleted: bool,
     certainty: Certainty,
 }
