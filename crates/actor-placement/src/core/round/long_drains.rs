@@ -105,7 +105,8 @@ impl Dissemination {
         // The host may be unreachable rather than draining, so a short drain limit must not move its actors earlier
         // than the loss of its stream would.
         let stream = &self.streams[&id];
-        let hold = self.settings.hold_of(stream.host.leased, self.settings.limits.after(Cut::Silent));
+        let silent = self.settings.silent_hold(self.protocol, self.settings.limits.after(Cut::Silent));
+        let hold = self.settings.hold_of(stream.host.leased, silent);
         let limit = self.settings.drain_limit.max(if stream.notices_silence() { hold } else { Duration::ZERO });
         self.draining_hosts.begin(host.clone(), drain, now + limit);
         self.recheck(now, &host);
