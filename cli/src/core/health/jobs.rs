@@ -146,7 +146,8 @@ fn late(app: &Subject<'_>) -> Option<Cause> {
         app.has_lasted(job.due, GRACE) && (job.workflow_app().is_none() || has_no_host(job) || is_cut_off)
     };
     let late: Vec<_> = app.jobs.iter().filter(is_late).collect();
-    let job = late.first()?;
+    // A reminder without a host is only a note, so it must not hide a job that waits for a cut-off sidecar.
+    let job = late.iter().min_by_key(|job| is_cut_off && has_no_host(job))?;
     let others = if late.len() > 1 { format!(", as are {} more", late.len() - 1) } else { String::new() };
     let (reason, why, fix) = if app.ready() == 0 {
         let fix = format!("start the app, or delete its jobs; `{}` lists them", list(app));

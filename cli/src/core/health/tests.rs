@@ -101,7 +101,9 @@ impl Shop {
             failed_attempts,
             waits: false,
         };
-        self.evidence.jobs = Ok(Jobs { total: 1, jobs: vec![job], ..default() });
+        let mut jobs = self.evidence.jobs.map(|known| known.jobs).unwrap_or_default();
+        jobs.push(job);
+        self.evidence.jobs = Ok(Jobs { total: jobs.len(), jobs, ..default() });
         self.reports(json!({"scheduler": {"connected_addresses": ["a"]}}))
     }
 
@@ -322,6 +324,7 @@ fn jobs_are_a_fault_without_a_port_or_if_they_keep_failing_but_not_if_they_are_o
     Shop::new().job(None, 0).is(Health::Healthy, "(JobsLate)");
     assert!(Shop::new().job(None, 0).reports(json!({})).is(Health::Degraded, "JobsWait").contains("not connected"));
     assert!(Shop::new().job(Some("Gone/1"), 0).is(Health::Healthy, "(JobsWait)").contains("no host of Gone"));
+    Shop::new().job(Some("Gone/1"), 0).job(None, 0).reports(json!({})).is(Health::Degraded, "JobsWait");
 }
 
 #[test]
