@@ -117,7 +117,8 @@ pub fn injectable(
 ) -> Vec<Declared> {
     let mut images = BTreeSet::new();
     let mut containers = Vec::new();
-    for component in components {
+    let in_scope = |scopes: &[String]| scopes.is_empty() || scopes.iter().any(|scope| scope == app_id.as_str());
+    for component in components.iter().filter(|component| in_scope(&component.scopes)) {
         let Some(json) = component.container.as_deref().filter(|json| !json.is_empty()) else {
             continue;
         };
@@ -129,9 +130,8 @@ pub fn injectable(
                 continue;
             }
         };
-        let in_scope = component.scopes.is_empty() || component.scopes.iter().any(|scope| scope == app_id.as_str());
         let image = container.fields.get("image").map(Value::to_string).unwrap_or_default();
-        if !in_scope || !images.insert(image) {
+        if !images.insert(image) {
             continue;
         }
         if container.read.name.is_empty() {
@@ -178,4 +178,20 @@ fn free_name(name: &str, taken: &BTreeSet<String>) -> String {
     });
     let mut names = std::iter::once(name.to_owned()).chain(numbered);
     names.find(|name| !taken.contains(name)).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_invalid_declaration_is_reported_only_to_the_apps_in_its_scopes() {
+        let broken = ComponentResource { name: "db".into(), container: Some("{".into()), scopes: vec!["cart".into()] };
+        for (app, reported) in [("cart", 1), ("mail", 0)] {
+            let pod: Pod = serde_json::from_value(json!({"metadata": {"name": app}})).unwrap();
+            let mut findings = Vec::new();
+            injectable(&SidecarAppId::of(&pod).unwrap(), std::slice::from_ref(&broken), &mut findings);
+            assert_eq!(findings.len(), reported, "{app}");
+        }
+    }
 }
