@@ -2,6 +2,7 @@
 //! and the pod's spec, such as a port that is used twice.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 
 use literals::quantity;
 
@@ -224,7 +225,7 @@ fn declared_metrics_port(pod: &Pod, options: &Options<'_>) -> Option<PodFinding>
 fn service_account_token(pod: &Pod, options: &Options<'_>) -> Option<PodFinding> {
     let container = &options.container;
     let mut mounts = [container.mounts, container.mounts_rw].into_iter().flat_map(env_list::mounts).flatten();
-    let has_own = mounts.any(|(_, path)| API_TOKEN_PATH.starts_with(path.trim_end_matches('/')))
+    let has_own = mounts.any(|(_, path)| covers_token(path))
         || env_list::entries(container.env).iter().any(|variable| variable.name == "KUBECONFIG");
     let is_needed = !options.control.disable_builtin_secret_store && !has_own;
     missing_token(pod).filter(|_| is_needed)
@@ -234,11 +235,15 @@ fn service_account_token(pod: &Pod, options: &Options<'_>) -> Option<PodFinding>
 /// get it. A later webhook may have turned off `automountServiceAccountToken` after the injection.
 pub fn token_of_sidecar(pod: &Pod) -> Option<PodFinding> {
     let sidecar = pod.all_containers().find(|container| container.name == super::pod::SIDECAR_NAME)?;
-    let has_own =
-        sidecar.volume_mounts.iter().any(|it| API_TOKEN_PATH.starts_with(it.mount_path.trim_end_matches('/')))
-            || sidecar.env.iter().any(|variable| variable.name == "KUBECONFIG");
+    let has_own = sidecar.volume_mounts.iter().any(|it| covers_token(&it.mount_path))
+        || sidecar.env.iter().any(|variable| variable.name == "KUBECONFIG");
     let is_injected = sidecar.volume_mounts.iter().any(|mount| mount.mount_path == super::TOKEN_PATH);
     missing_token(pod).filter(|_| is_injected && !has_own && !sidecar.mentions("disable-builtin-k8s-secret-store"))
+}
+
+/// Whether a volume that is mounted at `path` has the folder of the service account token.
+fn covers_token(path: &str) -> bool {
+    !path.is_empty() && Path::new(API_TOKEN_PATH).starts_with(path)
 }
 
 fn missing_token(pod: &Pod) -> Option<PodFinding> {
@@ -357,6 +362,7 @@ mod tests {
         ] {
             assert_eq!(found(&annotations, &spec), Vec::<String>::new(), "{annotations}");
         }
+        assert_eq!(found(&json!({"dapr.io/volume-mounts": "own:/var/run/secret"}), &spec).len(), 1);
     }
 
     #[test]
