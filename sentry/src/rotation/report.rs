@@ -47,7 +47,7 @@ impl Reporter<'_> {
             format!("the CA expires soon and is not replaced, because {why}")
         } else if let (Some(at), Some(root)) = (plan.breaks_at, plan.root) {
             format!(
-                "{} will lose their connections on {}, when the old root expires. Before that, run `{RESTART}`",
+                "{} will lose their connections on {}. Before that, run `{RESTART}`",
                 self.describe(plan.old_anchor_pods, root),
                 date(at)
             )
