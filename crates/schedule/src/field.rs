@@ -93,7 +93,7 @@ impl Field {
             return Err(FieldError::NoStep(text()));
         }
         let values = (start..=end).step_by(usize::try_from(step).unwrap_or(usize::MAX));
-        Ok(Self { bits: values.fold(0, |bits, value| bits | (1 << value)), is_any: step == 1 && is_whole(ends[0]) })
+        Ok(Self { bits: values.fold(0, |bits, value| bits | (1 << value)), is_any: step == 1 && is_wildcard(ends[0]) })
     }
 
     pub fn has(self, value: i8) -> bool {
@@ -106,6 +106,6 @@ impl Field {
     }
 }
 
-fn is_whole(text: &str) -> bool {
+fn is_wildcard(text: &str) -> bool {
     matches!(text, "*" | "?")
 }

@@ -1,7 +1,7 @@
 //! The state machine that Raft replicates: all jobs and the tables of actor hosts.
 //!
 //! It also buffers the applied changes until the hub, the task that delivers jobs, has read them. The state is saved by
-//! *checkpoints*, which write the changed rows to a table on disk.
+//! *checkpoints*, which write the changed rows to the `RowTable` on disk.
 
 mod actor_tables;
 mod salvage;
@@ -21,11 +21,11 @@ use crate::core::{AlreadyExists, Change, DiskError, JobRecord, JobView, Jobs, Po
 use crate::storage::codec::{self, Entry, ProposalId, Unreadable};
 use crate::storage::volume::Volume;
 
-/// A table of up to this many bytes is assumed to be in the page cache, so its jobs are not prefetched.
+/// A `RowTable` of up to this many bytes is assumed to be in the page cache, so its jobs are not prefetched.
 const CACHED: u64 = 32 << 20;
 /// A batch of log entries of up to this many bytes is applied without prefetching its jobs. It has so few records that
 /// their disk reads are acceptable.
-const FEW_RECORDS: usize = 2 << 10;
+const SMALL_BATCH: usize = 2 << 10;
 /// Maximum bytes of buffered changes. Beyond it they are replaced by `Update::Reset`, and the hub checks its state
 /// against the stored jobs instead. Otherwise replaying the log at startup would keep all its changes in memory.
 const MAX_UNREAD: usize = 32 << 20;
@@ -109,7 +109,7 @@ impl ReplicatedState {
         self.omitted
     }
 
-    /// Returns a function that serves the dispatcher's reads of due jobs from a read-only view of the current jobs.
+    /// Returns a function that reads due jobs for delivery, from a read-only view of the current jobs.
     ///
     /// It finds no jobs until the takeover from upstream's scheduler has ended. An interrupted takeover starts again,
     /// and would bring back jobs that had already been delivered.
@@ -189,7 +189,7 @@ impl Durable for ReplicatedState {
     }
 
     fn prefetch(&self, entries: &[Bytes]) -> Option<Task<()>> {
-        let are_many = entries.iter().map(Bytes::len).sum::<usize>() > FEW_RECORDS;
+        let are_many = entries.iter().map(Bytes::len).sum::<usize>() > SMALL_BATCH;
         self.jobs.rows().table().filter(|table| are_many && table.size() > CACHED)?;
         let (jobs, entries) = (self.jobs.view(), entries.to_vec());
         Some(Box::new(move || {

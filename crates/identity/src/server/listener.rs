@@ -25,7 +25,7 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(20);
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// A listener that yields TCP connections before their TLS handshake. The caller decides whether to do the handshake or
-/// to refuse the connection.
+/// to refuse the connection. While many handshakes are pending, new connections first wait in the `Lobby`.
 pub struct Listener {
     pub(super) tcp: TcpListener,
     tls: Option<Arc<ServerConfig>>,
@@ -40,7 +40,8 @@ pub struct Listener {
 impl Listener {
     /// Accepts connections from `tcp`. If `tls` is `None`, they are in plaintext.
     pub fn new(tcp: TcpListener, tls: Option<Arc<ServerConfig>>) -> Self {
-        // The unread bytes of a waiting connection take memory, like those of a handshake.
+        // The unread bytes of a connection in the lobby take memory, so the lobby has the same capacity as the handshakes.
+        // It may also use at most a quarter of the file descriptors.
         let (cpu, capacity) = (Cpu::new(), handshakes_within(memory_limit()).total.min(open_file_limit() / 4));
         Self {
             tcp,

@@ -105,7 +105,7 @@ impl TokenSource {
             Self::File { path, validator } => Ok((read_file(path).await?, *validator)),
             Self::KubernetesPod => {
                 let token = read_pod(Path::new(SENTRY_TOKEN), Path::new(SERVICE_ACCOUNT_TOKEN)).await?;
-                // Outside a pod there is no token. Sentry decides whether it needs one.
+                // If neither file exists, no token is sent. Sentry decides whether it needs one.
                 Ok(token.map_or_else(Default::default, |token| (token, TokenValidator::Kubernetes)))
             }
         }

@@ -103,9 +103,9 @@ pub struct Object {
     pub template: Template,
     /// Variants of the object for releases of daprd that cannot use `template`. Usually there are none.
     pub forms: Vec<Form>,
-    /// Whether the same version may safely be sent to a sidecar twice. For example, daprd 1.18 resolves references in
-    /// its own copy of an HTTPEndpoint, so a repetition looks like a change and restarts it
-    /// (docs/compatibility/operator.md#repeating-an-object).
+    /// Whether the same version may be sent to a sidecar again. It is false if that is harmful or never needed. For
+    /// example, daprd 1.18 resolves references in its own copy of an HTTPEndpoint, so a repetition looks like a change
+    /// and restarts it (docs/compatibility/operator.md#repeating-an-object).
     pub is_repeatable: bool,
     /// For a WorkflowAccessPolicy that sidecars of 1.19 would skip as invalid: the reason.
     pub invalid: Option<Arc<str>>,
@@ -206,8 +206,8 @@ fn read_object(kind: ApiKind, json: &str, bad_duration: BadDuration) -> Result<O
     let is_repeatable = match kind {
         ApiKind::Resiliency => true,
         ApiKind::Configuration | ApiKind::HttpEndpoint => !references.exist,
-        // Sidecars of 1.16 and 1.17 reopen a Subscription at every event. The other three kinds need no repetition,
-        // because sidecars list them after a reconnect.
+        // Sidecars of 1.16 and 1.17 reopen a Subscription at every event. Components, MCPServers and
+        // WorkflowAccessPolicies need no repetition, because sidecars list them after a reconnect.
         ApiKind::Component | ApiKind::McpServer | ApiKind::Subscription | ApiKind::WorkflowAccessPolicy => false,
     };
     let (key, scopes) = (ObjectKey { namespace, name }, Scopes::new(scopes));

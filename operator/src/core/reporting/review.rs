@@ -1,4 +1,4 @@
-//! *Reviews* a namespace: checks all its Dapr resources, and computes the status that each should have.
+//! *Reviews* a namespace: checks its Dapr resources, and computes the status that each should have.
 //!
 //! A resource's problems are those that the operator ran into while serving it, such as a missing Secret, and the
 //! findings of the crate `rules`.
@@ -18,7 +18,8 @@ use crate::core::api_kind::ApiKind;
 use crate::core::encoding::object::Object;
 
 /// Max total bytes of the manifests that are checked together, which requires parsing all of them at once. Parsed JSON
-/// takes up to forty times as much memory. In a larger namespace, each resource is checked on its own.
+/// takes up to forty times as much memory. If the total is larger, or one manifest is too large for
+/// `rules::is_checkable`, each resource is checked on its own. The rules skip a manifest that is too large.
 const TOGETHER: usize = 1 << 20;
 
 /// Rules whose findings are not reported. The API server has accepted the object, so findings about its schema only
@@ -60,7 +61,8 @@ pub struct Resource {
 pub struct Verdict {
     pub name: Name,
     pub manifest: Arc<Manifest>,
-    /// The resource's problems: first the one with serving it, if any, then the errors and the warnings of the rules.
+    /// The resource's problems: first the one with serving it, unless an annotation suppresses that, then the errors and
+    /// the warnings of the rules.
     pub problems: Vec<Problem>,
     /// The status that the resource should have; `None` while one of its Secrets is still being fetched.
     pub status: Option<Status>,

@@ -112,7 +112,7 @@ pub fn write_destination(Destination { namespace, recipients }: &Destination) ->
 
 pub fn read_destination(destination: Option<encoded::Destination>) -> Result<Destination, Unreadable> {
     let encoded::Destination { namespace, recipients } =
-        destination.ok_or(Unreadable::Missing("the audience of a job"))?;
+        destination.ok_or(Unreadable::Missing("the destination of a job"))?;
     let recipients = match recipients.ok_or(Unreadable::Missing("the app or actor type of a job"))? {
         encoded::destination::Recipients::App(id) => Recipients::App(id.into()),
         encoded::destination::Recipients::ActorType(name) => Recipients::ActorType(name.into()),
