@@ -175,7 +175,7 @@ bench-sentry: ## Sentry beside upstream's: CPU per certificate, memory (a minute
 	$(BENCH) sentry
 
 .PHONY: bench-scheduler
-bench-scheduler: ## Three schedulers beside upstream's: workflows, CPU per job, lateness, outages (8 minutes); then ten million reminders
+bench-scheduler: ## Three schedulers beside upstream's: workflows, CPU per job, lateness, outages (8 minutes); then ten million reminders (half an hour)
 	$(BENCH) scheduler
 
 .PHONY: docs
