@@ -10,7 +10,7 @@ e2e::tests! {
 }
 
 /// The sidecars give up sooner than daprd, so that a few hundred overload the schedulers as thousands would.
-const STORM: [&str; 3] = ["--sidecars=300", "--share=30", "--limits=2"];
+const STORM: [&str; 3] = ["--sidecars=300", "--share=30", "--limits=1"];
 
 fn sidecars_return_to_throttled_schedulers_without_a_failover() -> Result<()> {
     let mut storm = Command::new(env!("CARGO_BIN_EXE_e2e"));
