@@ -239,15 +239,14 @@ mod tests {
 
     #[test]
     fn no_drain_limit_moves_the_actors_of_a_silent_host_before_it_must_have_noticed() {
-        let (second, Settings { limits, leased_hold, .. }) = (Duration::from_secs(1), Settings::default());
-        for (drain_limit, held) in [(Duration::ZERO, limits.after(Cut::Silent)), (second, leased_hold)] {
+        for (drain_limit, still_held) in [(Duration::ZERO, 11), (Duration::from_secs(1), 58)] {
             let mut namespace = Namespace::with_two_hosts(V119);
             namespace.machine.settings.drain_limit = drain_limit;
             namespace.silent.push(2);
             namespace.open(3, "h3", V119, &["a"]);
-            namespace.wait(limits.lock + held.saturating_sub(2 * second));
+            namespace.wait(Settings::default().limits.lock + Duration::from_secs(still_held));
             assert!(namespace.ledger.hosts.contains_key("h2"), "{drain_limit:?}");
-            namespace.wait(2 * second);
+            namespace.wait(Duration::from_secs(2));
             assert_eq!(namespace.ledger.hosts.keys().map(|name| &**name).collect::<Vec<_>>(), ["h1", "h3"]);
             assert_eq!(namespace.ended.len(), 1);
         }
